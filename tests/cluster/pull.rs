@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::{MetadataExt as _, symlink};
 
-use filegrid_harness::{Server, random_bytes};
+use filegrid_harness::{Server, blobs, random_bytes};
 use serde_json::{Value, json};
 
 use super::transfers::{Machine, StallingLink, assert_equal, assert_followed, count, local_tree, write};
@@ -142,12 +142,37 @@ fn a_pull_deletes_only_if_asked_and_follows_no_link() {
     assert_eq!(names(&machine), expected);
     assert_eq!(local_tree(outside, ""), before);
 
-    server.call("/api/mkdir", json!({"Params": "/empty"}));
-    assert!(
-        machine
-            .fail(&["pull", "/empty", "copy", "--delete"])
-            .contains("is empty")
-    );
+    server.put("/empty/a.tmp", b"");
+    let empty = [
+        "pull",
+        "/empty",
+        "copy",
+        "--delete",
+        "--exclude=*.tmp",
+        "--follow",
+    ];
+    for words in [&empty[..5], &empty] {
+        assert!(machine.fail(words).contains("is empty"));
+    }
+    assert_eq!(names(&machine), expected);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_file_that_the_server_cannot_read_stops_no_other() {
+    let mut server = Server::start();
+    server.allow_log("");
+    let machine = Machine::new(&server);
+    server.put("/old/lost", &random_bytes(MIB, 1));
+    server.put("/old/intact", b"1");
+    server.stop_in_order();
+    blobs(server.data())
+        .into_iter()
+        .try_for_each(fs::remove_file)
+        .unwrap();
+    server.start_again();
+    assert_eq!(machine.pull(&[])["leftOut"][0]["path"], "/lost");
+    assert!(machine.copy.join("intact").exists() && !machine.copy.join("lost").exists());
 }
 
 #[test]

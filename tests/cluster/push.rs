@@ -48,6 +48,23 @@ fn a_push_skips_what_is_excluded_or_unchanged_and_deletes_only_if_asked() {
         ["/old/gone/5", "/old/gone/6.tmp", "/old/logs/7", "/older/8"].map(|path| server.get(path).status);
     assert_eq!(statuses, [404, 200, 200, 200]);
 
+    let only_excluded = [
+        "push",
+        "source/only-excluded",
+        "/old",
+        "--delete",
+        "--exclude",
+        "*.tmp",
+    ];
+    assert!(machine.fail(&only_excluded).contains("is empty"));
+    write(&machine.source, "logs/a", b"", TIME_MS);
+    assert!(
+        machine
+            .fail(&["push", "source/logs/a", "/old", "--delete"])
+            .contains("is a directory")
+    );
+    assert_eq!(server.get("/old/a/1").status, 200);
+
     // One file goes into the directory, and says nothing of its other files.
     machine.run(&["push", "source/logs/4", "/old", "--delete"]);
     assert_eq!(
@@ -122,12 +139,7 @@ fn a_killed_push_continues_its_large_file_unless_that_has_changed() {
     }
     write(&machine.source, "changed", &random_bytes(40 * MIB, 2), TIME_MS);
     interrupt(&mut machine, 20 * MIB);
-    write(
-        &machine.source,
-        "changed",
-        &random_bytes(40 * MIB, 3),
-        TIME_MS + 1,
-    );
+    write(&machine.source, "changed", &random_bytes(40 * MIB, 3), TIME_MS);
     assert_eq!(machine.push(&[])["resumedBytes"], 0);
     assert_equal(&server, &machine.source);
     assert_eq!(unfinished_uploads(&server), json!([]));

@@ -66,7 +66,12 @@ impl AdminClient {
                     let _ = self.update(user, &json!({ "expiresAt": now_ms() + USER_LIFETIME_MS }));
                 }
             });
-            let server = Server::connect(transfer, &TreePath::root(), Login::of_temporary_user(&keys))?;
+            let server = Server::connect(
+                transfer,
+                &TreePath::root(),
+                Login::of_temporary_user(&keys),
+                false,
+            )?;
             source.push(&server)
         });
         // If this fails, the next import deletes it.

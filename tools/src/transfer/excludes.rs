@@ -38,7 +38,7 @@ impl Excludes {
     pub(super) fn covers(&self, mut path: &str) -> bool {
         while !path.is_empty() {
             let (parent, name) = split_path(path);
-            if is_unfinished(name) || matches!(name.strip_prefix(CURSOR_FILE), Some("" | ".new")) {
+            if is_unfinished(name) || name == CURSOR_FILE {
                 return true;
             }
             if self.has_patterns() && self.0.is_match(path) {

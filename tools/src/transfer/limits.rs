@@ -19,7 +19,7 @@ pub(super) const PART_MIN_BYTES: u64 = 32 << 20;
 pub(super) const CHUNK_BYTES: u64 = 16 << 20;
 /// Time for which an interrupted file can be resumed. The server keeps its uploads as long.
 pub(super) const RESUMABLE_LIFETIME: Duration = Duration::from_secs(7 * 24 * 3600);
-/// Attempts of a file that has changed on the server, or has arrived with a wrong checksum.
+/// Attempts of a file that changes, arrives with a wrong checksum, or fails while the server works.
 pub(super) const FILE_ATTEMPTS_MAX_COUNT: u32 = 3;
 
 /// Maximum time for a connection attempt.

@@ -83,7 +83,7 @@ impl<'a> Listing<'a> {
             if listing.after.is_some() || lag <= waited {
                 break;
             }
-            if waited > LIST_LAG_MAX {
+            if waited > LIST_LAG_MAX && !server.is_patient {
                 let cause = format!(
                     "the list of the server is {} s old; check its cluster",
                     lag.as_secs()
@@ -98,6 +98,11 @@ impl<'a> Listing<'a> {
             .page
             .pop_front_if(|entry| entry.is_dir && entry.path == *top);
         Ok(listing)
+    }
+
+    /// Returns true if the listed path is a file.
+    pub(super) fn is_of_file(&self) -> bool {
+        self.page.front().is_some_and(|entry| entry.path == self.top)
     }
 
     /// Returns the entry of the listed path, if that is a file.

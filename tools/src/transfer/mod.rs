@@ -79,7 +79,7 @@ pub(crate) struct PullOptions {
 impl PushOptions {
     pub(crate) fn run(&self, config: Option<&Path>) -> Result<CommandOutput, String> {
         let source = Source::open(&self.source, &self.path, &self.transfer)?;
-        let server = Server::connect(&self.transfer, &self.path, Login::of_settings(config)?)?;
+        let server = Server::connect(&self.transfer, &self.path, Login::of_settings(config)?, false)?;
         source.push(&server)
     }
 }
@@ -87,9 +87,14 @@ impl PushOptions {
 impl PullOptions {
     /// Runs the command. With `--follow` it prints its changes itself, as JSON if `prints_json`.
     pub(crate) fn run(&self, config: Option<&Path>, prints_json: bool) -> Result<CommandOutput, String> {
-        let server = Server::connect(&self.transfer, &self.path, Login::of_settings(config)?)?;
+        let server = Server::connect(
+            &self.transfer,
+            &self.path,
+            Login::of_settings(config)?,
+            self.follows,
+        )?;
         if self.follows {
-            return pull::follow(server, self, prints_json).map(|never| match never {});
+            return pull::follow(&server, self, prints_json).map(|never| match never {});
         }
         pull::once(server, self)
     }

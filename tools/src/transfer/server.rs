@@ -18,8 +18,8 @@ use ureq::{Agent, Body, RequestBuilder};
 
 use super::error::{ErrorKind, Failure, TransferError};
 use super::limits::{
-    ATTEMPTS_MAX_COUNT, CONNECT_TIMEOUT, CONNECTIONS_COUNT, PART_CONNECTIONS_COUNT, RESPONSE_MAX_BYTES,
-    RETRY_PAUSE_MAX_S, STALL_TIMEOUT,
+    ATTEMPTS_MAX_COUNT, CONNECT_TIMEOUT, CONNECTIONS_COUNT, FILE_ATTEMPTS_MAX_COUNT, PART_CONNECTIONS_COUNT,
+    RESPONSE_MAX_BYTES, RETRY_PAUSE_MAX_S, STALL_TIMEOUT,
 };
 use super::workers::{SpareThreads, now, pause};
 use super::{Login, TransferOptions, rest_below, split_path};
@@ -93,12 +93,17 @@ impl Attempt<'_> {
 }
 
 impl Server {
-    /// Logs in at the first node that can be reached.
+    /// Logs in at the first node that can be reached. A client that `is_patient` repeats its requests without end.
     ///
     /// # Errors
     ///
     /// Message with the cause.
-    pub(crate) fn connect(options: &TransferOptions, base: &TreePath, login: Login) -> Result<Self, String> {
+    pub(crate) fn connect(
+        options: &TransferOptions,
+        base: &TreePath,
+        login: Login,
+        is_patient: bool,
+    ) -> Result<Self, String> {
         let urls = options
             .servers
             .iter()
@@ -111,11 +116,11 @@ impl Server {
             login,
             identity: String::new(),
             token: Mutex::default(),
-            is_patient: false,
+            is_patient,
             has_given_up: AtomicBool::new(false),
             spare_threads: SpareThreads::new(PART_CONNECTIONS_COUNT),
         };
-        let mut count = 0;
+        let mut count = 0_u64;
         loop {
             count += 1;
             let (turn, url) = server.present_url();
@@ -124,6 +129,12 @@ impl Server {
                     let association = association_in(&bearer).unwrap_or_default();
                     server.identity = format!("{} of {association}", server.login.name());
                     return Ok(server);
+                }
+                Err(Failure::Unreachable(cause) | Failure::Busy(cause, _)) if is_patient => {
+                    if count % ATTEMPTS_MAX_COUNT == 1 {
+                        warn(&login_error(url, &cause));
+                    }
+                    (cause, u64::MAX, count.min(RETRY_PAUSE_MAX_S))
                 }
                 // A wrong address must not take minutes.
                 Err(Failure::Unreachable(cause)) => (login_error(url, &cause), server.urls.len() as u64, 0),
@@ -209,10 +220,32 @@ impl Server {
                     self.has_given_up.store(true, Ordering::Relaxed);
                     return Err(TransferError::new(ErrorKind::Fatal, cause));
                 }
-                eprintln!("filegridctl: {}; trying again", escape_lines(&cause));
+                warn(&cause);
             }
             pause(Duration::from_secs(pause_s));
         }
+    }
+
+    /// Works like [`Self::request`] for a download, but gives up a file that fails while the server works.
+    ///
+    /// A damaged file, or one in an archive that is down, must not stop all others.
+    pub(super) fn request_content<T>(
+        &self,
+        mut send: impl FnMut(&Attempt<'_>) -> Result<T, Failure>,
+    ) -> Result<T, TransferError> {
+        let (probe, mut count) = (json!({ "path": "/", "limit": 1 }), 0);
+        self.request(|to| {
+            let sent = send(to);
+            if let Err(Failure::Unreachable(cause) | Failure::Busy(cause, _)) = &sent
+                && to.post_json::<Value>("/api/list/entries", &probe).is_ok()
+            {
+                count += 1;
+                if count == FILE_ATTEMPTS_MAX_COUNT {
+                    return Err(TransferError::new(ErrorKind::Refused, cause).into());
+                }
+            }
+            sent
+        })
     }
 
     fn present_url(&self) -> (usize, &str) {
@@ -268,6 +301,10 @@ fn association_in(token: &str) -> Option<String> {
     let claims = BASE64_URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?;
     let claims: Value = serde_json::from_slice(&claims).ok()?;
     claims.get("assoc")?.as_str().map(str::to_owned)
+}
+
+fn warn(cause: &str) {
+    eprintln!("filegridctl: {}; trying again", escape_lines(cause));
 }
 
 fn login_error(url: &str, cause: &str) -> String {

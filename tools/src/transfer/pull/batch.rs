@@ -51,7 +51,7 @@ impl Pull<'_> {
         let request =
             json!({ "Filelist": Vec::from_iter(files.iter().map(|file| self.server.full_path(&file.path))) });
         let max_bytes: u64 = files.iter().map(|file| file.size + HEADERS_MAX_BYTES).sum();
-        let bytes = self.server.request(|to| {
+        let bytes = self.server.request_content(|to| {
             let id = to
                 .post_json::<Prepared>("/api/download/prepare", &request)?
                 .into_body()

@@ -17,8 +17,8 @@ use ureq::Body;
 use ureq::http::Response;
 
 use super::destination::{LocalEntry, set_time};
-use super::{Pull, Wanted};
-use crate::transfer::checksum::{BUFFER_BYTES, piece_bytes, sha256_of, short_name};
+use super::{Origin, Pull, Wanted};
+use crate::transfer::checksum::{BUFFER_BYTES, crc32_of, piece_bytes, sha256_of, short_name};
 use crate::transfer::error::{ErrorKind, Failure, TransferError};
 use crate::transfer::limits::{CHUNK_BYTES, FILE_ATTEMPTS_MAX_COUNT};
 use crate::transfer::report::Counter;
@@ -144,22 +144,23 @@ impl Unfinished {
 impl Pull<'_> {
     /// Downloads the present version of a file, and returns its size.
     pub(super) fn download(&self, file: &Wanted) -> Result<u64, TransferError> {
-        let mut attempt_count = 0;
+        let (mut attempt_count, mut doubted_crc32) = (0, None);
         loop {
             attempt_count += 1;
-            let error = match self.download_version(file) {
-                Err(error) if !error.ends_transfer() => error,
-                // After a failure the next command continues.
+            match self.download_version(file, &mut doubted_crc32) {
+                Err(error) if error.kind == ErrorKind::Mismatch => {
+                    self.destination.discard_unfinished(&file.path);
+                    if attempt_count == FILE_ATTEMPTS_MAX_COUNT {
+                        return Err(error);
+                    }
+                }
+                // After another failure the next command continues.
                 result => return result,
-            };
-            self.destination.discard_unfinished(&file.path);
-            if error.kind != ErrorKind::Mismatch || attempt_count == FILE_ATTEMPTS_MAX_COUNT {
-                return Err(error);
             }
         }
     }
 
-    fn download_version(&self, file: &Wanted) -> Result<u64, TransferError> {
+    fn download_version(&self, file: &Wanted, doubted_crc32: &mut Option<u32>) -> Result<u64, TransferError> {
         let route = format!(
             "/api/download/single?path={}",
             encode(&self.server.full_path(&file.path))
@@ -170,7 +171,7 @@ impl Pull<'_> {
         };
         let moved = &self.report.moved_bytes;
         // The first response tells the version, so a small file needs no other.
-        let (place, unfinished, missing) = self.server.request(|to| {
+        let (place, unfinished, missing) = self.server.request_content(|to| {
             let response = accept(request(to, 0).header("Want-Repr-Digest", "sha-256=1").call()?)?;
             let version = Version::of(&response).ok_or_else(|| unexpected("a file has no version"))?;
             let (place, unfinished, mut missing) =
@@ -193,20 +194,33 @@ impl Pull<'_> {
             file: opened,
         } = &unfinished;
         self.server.spare_threads.run_parts(missing, |index| {
-            self.server.request(|to| {
+            self.server.request_content(|to| {
                 let response = accept(request(to, index).header("If-Match", &version.etag).call()?)?;
                 unfinished.receive(index, response, moved)
             })
         })?;
-        match &version.sha256 {
-            Some(sha256) if hex::encode(sha256_of(opened, 0..version.size)?) != *sha256 => {
-                return Err(TransferError::new(
-                    ErrorKind::Mismatch,
-                    "the received bytes do not match its checksum",
-                ));
+        let is_intact = match (&version.sha256, &file.origin) {
+            (Some(sha256), _) => hex::encode(sha256_of(opened, 0..version.size)?) == *sha256,
+            // Other bytes than those of the event are a newer version if they arrive twice.
+            (
+                None,
+                Origin::Event {
+                    crc32: Some(expected),
+                },
+            ) if version.size == file.size => {
+                let found = crc32_of(opened, version.size)?;
+                found == *expected || doubted_crc32.replace(found) == Some(found)
             }
-            Some(_) => {}
-            None => self.report.unverified.add(1),
+            (None, _) => {
+                self.report.unverified.add(1);
+                true
+            }
+        };
+        if !is_intact {
+            return Err(TransferError::new(
+                ErrorKind::Mismatch,
+                "the received bytes do not match its checksum",
+            ));
         }
         opened.set_len(version.size)?;
         set_time(

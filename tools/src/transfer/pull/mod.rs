@@ -1,11 +1,13 @@
 //! Download of a directory or a file of the server.
 
 mod batch;
+mod changes;
 mod destination;
 mod follow;
 mod large_file;
 mod scan;
 
+use std::fs::DirEntry;
 use std::io::{self, Write as _};
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -126,6 +128,7 @@ pub(super) fn once(mut server: Server, options: &PullOptions) -> Result<CommandO
     let mut listing = list(&server, options)?;
     let Some(mut file) = listing.take_file() else {
         let pull = Pull::new(&server, options, None)?;
+        pull.check_source(&mut listing, options)?;
         let sizes = || {
             let mut listing = Listing::open(&server, "", None).ok()?;
             let entries = std::iter::from_fn(move || listing.next().ok()?);
@@ -153,21 +156,7 @@ pub(super) fn once(mut server: Server, options: &PullOptions) -> Result<CommandO
 
 /// Begins the list of the whole transfer.
 fn list<'s>(server: &'s Server, options: &PullOptions) -> Result<Listing<'s>, String> {
-    let path = &options.path;
-    let listing = Listing::open(server, "", None).map_err(|cause| format!("cannot list {path}: {cause}"))?;
-    let has_files = || {
-        options
-            .directory
-            .read_dir()
-            .is_ok_and(|mut names| names.next().is_some())
-    };
-    if options.transfer.deletes && !options.follows && listing.is_at_end() && has_files() {
-        return Err(format!(
-            "{path} is empty, so --delete would delete all files in {}; check the path and the login",
-            options.directory.display()
-        ));
-    }
-    Ok(listing)
+    Listing::open(server, "", None).map_err(|cause| format!("cannot list {}: {cause}", options.path))
 }
 
 impl<'a> Pull<'a> {
@@ -180,6 +169,25 @@ impl<'a> Pull<'a> {
             report: Report::default(),
             printer,
         })
+    }
+
+    /// Refuses to delete all local files because the server has none.
+    fn check_source(&self, listing: &mut Listing<'_>, options: &PullOptions) -> Result<(), String> {
+        while listing
+            .next_if(|entry| self.excludes.covers(&entry.path))?
+            .is_some()
+        {}
+        let mut local = options.directory.read_dir().into_iter().flatten().flatten();
+        let is_at_risk =
+            |entry: DirEntry| !self.excludes.covers(&format!("/{}", entry.file_name().display()));
+        if self.options.deletes && listing.is_at_end() && local.any(is_at_risk) {
+            return Err(format!(
+                "{} is empty, so --delete would delete all files in {}; check the path and the login",
+                options.path,
+                options.directory.display()
+            ));
+        }
+        Ok(())
     }
 
     /// Makes the local directory `top` equal to its list.
@@ -239,6 +247,13 @@ impl<'a> Pull<'a> {
         match self.download(file) {
             Err(error) if matches!(error.kind, ErrorKind::Missing | ErrorKind::Conflict) => {
                 self.destination.discard_unfinished(&file.path);
+                // A follower learns from a later event where the file is.
+                if self.printer.is_none() {
+                    self.report.leave_out(
+                        &file.path,
+                        "it was moved or deleted meanwhile; repeat the command",
+                    );
+                }
             }
             result => {
                 if let Some(size) = self.report.settle(&file.path, result)? {

@@ -61,13 +61,12 @@ impl<'a> Source<'a> {
             excludes: Excludes::new(&options.excludes)?,
             options,
         };
-        if options.deletes && source.walk()?.is_at_end() {
+        if source.walk()?.next().is_none() && options.deletes {
             return Err(format!(
                 "{} is empty, so --delete would delete all files in {to}; check that its disk is mounted",
                 path.display(),
             ));
         }
-        source.walk()?;
         Ok(source)
     }
 
@@ -118,6 +117,10 @@ impl<'a> Source<'a> {
             Err(error) if error.kind == ErrorKind::NoScope && !options.deletes && !options.verifies => {
                 report.is_uncompared.store(true, Ordering::Relaxed);
                 Ok(Listing::empty(server))
+            }
+            Ok(listing) if !top.is_empty() && !listing.is_of_file() => {
+                let cause = format!("{} is a directory", server.full_path(top));
+                Err(TransferError::new(ErrorKind::Conflict, cause))
             }
             opened => opened,
         }

@@ -2,7 +2,7 @@
 
 use std::fs::{self, DirBuilder, File};
 use std::ops::Range;
-use std::os::unix::fs::DirBuilderExt as _;
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::PathBuf;
 
 use base64::Engine as _;
@@ -35,6 +35,8 @@ pub(super) struct UploadRecords(Option<PathBuf>);
 #[derive(Serialize, Deserialize)]
 struct Record {
     state: FileState,
+    /// Inode and change time. Another file may have the same size and modification time.
+    inode: Option<(u64, i64, i64)>,
     /// Route of each part. A single one is the upload of the whole file.
     routes: Vec<String>,
 }
@@ -66,6 +68,7 @@ pub(super) struct ResumableUpload<'a> {
     push: &'a Push<'a>,
     file: &'a FormFile,
     opened: &'a File,
+    inode: Option<(u64, i64, i64)>,
     record: Option<PathBuf>,
 }
 
@@ -77,6 +80,10 @@ impl<'a> ResumableUpload<'a> {
             push,
             file,
             opened,
+            inode: opened
+                .metadata()
+                .ok()
+                .map(|file| (file.ino(), file.ctime(), file.ctime_nsec())),
             record,
         }
     }
@@ -237,10 +244,15 @@ impl<'a> ResumableUpload<'a> {
     /// Returns the routes of an earlier command, unless the file has changed since.
     fn load(&self) -> Vec<String> {
         let read = |path| serde_json::from_slice(&fs::read(path).ok()?).ok();
-        let Some(Record { state, mut routes }) = self.record.as_ref().and_then(read) else {
+        let Some(Record {
+            state,
+            inode,
+            mut routes,
+        }) = self.record.as_ref().and_then(read)
+        else {
             return Vec::new();
         };
-        if state != self.file.state {
+        if (state, inode) != (self.file.state, self.inode) {
             self.cancel(&mut routes);
         }
         routes
@@ -248,9 +260,9 @@ impl<'a> ResumableUpload<'a> {
 
     /// Writes the record. If that fails, only a later command loses the bytes.
     fn save(&self, routes: &[String]) {
-        let (state, routes) = (self.file.state, routes.to_vec());
+        let (state, inode, routes) = (self.file.state, self.inode, routes.to_vec());
         if let (Some(directory), Some(path)) = (&self.push.records.0, &self.record)
-            && let Ok(json) = serde_json::to_vec(&Record { state, routes })
+            && let Ok(json) = serde_json::to_vec(&Record { state, inode, routes })
             && DirBuilder::new()
                 .recursive(true)
                 .mode(0o700)

@@ -193,11 +193,6 @@ impl<'a> SourceWalk<'a> {
         }
     }
 
-    /// Returns true if the walk will return nothing more.
-    pub(super) fn is_at_end(&self) -> bool {
-        self.single.is_none() && self.levels.iter().all(|level| level.names.at_hand().is_empty())
-    }
-
     /// Skips the remaining entries of the present directory.
     pub(super) fn leave_directory(&mut self) {
         self.levels.pop();
