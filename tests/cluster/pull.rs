@@ -161,8 +161,7 @@ fn a_pull_deletes_only_if_asked_and_follows_no_link() {
 #[ignore = "slow"]
 fn a_file_that_the_server_cannot_read_stops_no_other() {
     let mut server = Server::start();
-    server.allow_log("");
-    let machine = Machine::new(&server);
+    server.allow_log(" ERROR ");
     server.put("/old/lost", &random_bytes(MIB, 1));
     server.put("/old/intact", b"1");
     server.stop_in_order();
@@ -171,6 +170,7 @@ fn a_file_that_the_server_cannot_read_stops_no_other() {
         .try_for_each(fs::remove_file)
         .unwrap();
     server.start_again();
+    let machine = Machine::new(&server);
     assert_eq!(machine.pull(&[])["leftOut"][0]["path"], "/lost");
     assert!(machine.copy.join("intact").exists() && !machine.copy.join("lost").exists());
 }

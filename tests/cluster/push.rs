@@ -153,7 +153,7 @@ fn a_large_file_replaces_another_within_a_tight_quota() {
     let server = Server::start();
     let machine = Machine::new(&server);
     let association = format!("/admin/associations/{}", server.association());
-    let quota = json!({"limits": {"maxBytes": 100 * MIB}});
+    let quota = json!({"maxBytes": 100 * MIB});
     let changed = server.ask_admin(server.operator_token(), "PATCH", &association, &quota);
     assert_eq!(changed.status, 200, "{}", changed.text());
     for seed in 1..=2 {

@@ -42,7 +42,7 @@ impl Version {
     fn of(response: &Response<Body>) -> Option<Self> {
         let size = match header(response, "Content-Range") {
             Some(range) => range.rsplit_once('/')?.1.parse().ok()?,
-            None => response.body().content_length()?,
+            None => header(response, "Content-Length")?.parse().ok()?,
         };
         let modified = httpdate::parse_http_date(header(response, "Last-Modified")?).ok()?;
         let sha256 = header(response, "Repr-Digest")

@@ -180,7 +180,9 @@ impl Push<'_> {
         }
         if !self.options.is_dry_run {
             // The upload may take hours, so the small files must not wait for it.
-            self.send(form)?;
+            if state.size >= PART_MIN_BYTES {
+                self.send(form)?;
+            }
             // A resumable upload cannot have a time before 1970.
             if state.size < PART_MIN_BYTES || state.modified_ms() < 0 {
                 self.forms.send_large(&file, &opened, &self.report.moved_bytes)?;
