@@ -1,4 +1,7 @@
 //! Computes the SHA-256 of files that got none during the upload, while clients leave time for it.
+//!
+//! Once the task has yielded for half a minute, it stops yielding, and uploads hash their own bytes until it has caught
+//! up. So steady load does not let the backlog grow.
 
 use std::time::Duration;
 
@@ -14,7 +17,7 @@ use super::{Background, SHORT_PAUSE};
 const BUSY_CHANGES: u64 = 100;
 /// Transferred bytes between two checks above which the task yields to clients.
 const BUSY_BYTES: u64 = 16 << 20;
-/// Runs in a row that may yield to clients: half a minute.
+/// Runs that may yield to clients before the backlog must be gone: half a minute.
 const POSTPONED_MAX_COUNT: u32 = 120;
 /// Ratio of the pause after a search that has found few files to its duration.
 const SEARCH_PAUSE_FACTOR: u32 = 20;
@@ -24,24 +27,25 @@ const SEARCH_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Computes missing checksums of files whose committers run on this shard.
 pub(super) async fn compute(shard: &Background) -> Result<(), Error> {
     let (mut job, mut load) = (ChecksumJob::default(), Load::default());
-    // Number of runs in a row that have yielded to clients.
+    // Number of runs that have yielded to clients since no file was left.
     let mut postponed = 0;
     let step = async || {
-        if load.is_high() && postponed < POSTPONED_MAX_COUNT {
+        let demand = (postponed >= POSTPONED_MAX_COUNT).then(|| shard.store.demand_checksums());
+        if load.is_high() && demand.is_none() {
             postponed += 1;
             return Ok(());
         }
-        postponed = 0;
         while shard.store.hash_some_files(&mut job).await? {
             // A steady trickle of uploads would otherwise keep the shard searching.
             match (SEARCH_PAUSE_FACTOR * job.take_idle_search_time()).min(SEARCH_PAUSE_MAX) {
                 pause if pause < Duration::from_millis(10) => uring::yield_now().await,
                 pause => uring::sleep(pause).await,
             }
-            if load.is_high() {
-                break;
+            if load.is_high() && demand.is_none() {
+                return Ok(());
             }
         }
+        postponed = 0;
         Ok(())
     };
     shard.repeat("checksums", SHORT_PAUSE, step).await

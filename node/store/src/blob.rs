@@ -247,7 +247,9 @@ impl BlobWriter {
         while self.writes.len() > max_count {
             let has_all = self.has_hashed_all();
             if let Some(buffer) = self.next_written().await?.filter(|_| has_all) {
-                self.early.update_while_free(&buffer).await;
+                self.early
+                    .update_while_free(&buffer, &self.files.early_checksums)
+                    .await;
             }
         }
         Ok(())
@@ -307,7 +309,10 @@ impl BlobWriter {
     ///
     /// If the disk fails.
     pub async fn finish(mut self) -> Result<(Extent, PinSet), StoreError> {
-        // The reply must not wait until the last buffers are hashed.
+        if self.files.early_checksums.is_demanded() {
+            self.settle().await?;
+        }
+        // Otherwise the reply must not wait until the last buffers are hashed.
         let (has_all, mut rest) = (self.has_hashed_all(), Vec::new());
         while let Some(buffer) = self.next_written().await? {
             rest.extend(has_all.then_some(buffer));

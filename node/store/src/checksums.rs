@@ -19,7 +19,7 @@ use filegrid_base::limits::BLOCK_BYTES;
 use filegrid_base::uring::AlignedBuf;
 use filegrid_tree::{AssociationId, Command, DirId, Extent, FileChecksum, FileRow, Protocol, Row, keys};
 
-use super::early_checksums::PartialSum;
+use super::early_checksums::{ChecksumDemand, PartialSum};
 use super::{FileChunk, OpenFile, Store, StoreError};
 use crate::limits::{
     CHECKSUM_BEGINNINGS_MAX_COUNT, CHECKSUM_QUEUED_MAX_COUNT, CHECKSUM_SEARCH_MAX_COUNT,
@@ -177,6 +177,12 @@ impl Store {
                 self.find_unhashed(job)?;
             }
         }
+    }
+
+    /// Keeps uploads from adding to the work of the job, for as long as the result exists.
+    #[must_use]
+    pub fn demand_checksums(&self) -> ChecksumDemand {
+        self.0.shared.early_checksums.demand()
     }
 
     /// Adds the files of the next part of the index to the queues, unless the last round has found all.

@@ -2,6 +2,8 @@
 //!
 //! The [checksum job](crate::ChecksumJob) takes the result instead of reading the blob, or continues where the hashing
 //! has stopped. So a result may be missing or dropped at any time.
+//!
+//! While a job is far behind, uploads hash all their bytes, and so cannot outrun it.
 
 use std::cell::Cell;
 use std::collections::HashMap;
@@ -46,10 +48,12 @@ impl PartialSum {
         self.crc32.update(bytes);
     }
 
-    /// Adds the next bytes in slices, while the shard is free. Returns false if some are left.
-    pub(crate) async fn update_while_free(&mut self, bytes: &[u8]) -> bool {
+    /// Adds the next bytes in slices, while the shard is free or checksums are demanded.
+    ///
+    /// Returns false if some are left.
+    pub(crate) async fn update_while_free(&mut self, bytes: &[u8], early: &EarlyChecksums) -> bool {
         for slice in bytes.chunks(CHECKSUM_SLICE_BYTES) {
-            if !shard_load::is_free() {
+            if !shard_load::is_free() && !early.is_demanded() {
                 return false;
             }
             // Replies and writes to the disk go first.
@@ -78,9 +82,26 @@ fn key_of(extent: &Extent) -> ExtentKey {
 pub struct EarlyChecksums {
     /// Newer and older results. Nobody takes those of aborted uploads, so the older ones make room.
     sums: Mutex<[HashMap<ExtentKey, Box<PartialSum>>; 2]>,
+    /// Each [`ChecksumDemand`] has a reference.
+    demands: Arc<()>,
+}
+
+/// Makes the uploads of all shards compute their checksums before their replies, until it is dropped.
+pub struct ChecksumDemand {
+    _reference: Arc<()>,
 }
 
 impl EarlyChecksums {
+    pub(crate) fn demand(&self) -> ChecksumDemand {
+        ChecksumDemand {
+            _reference: Arc::clone(&self.demands),
+        }
+    }
+
+    pub(crate) fn is_demanded(&self) -> bool {
+        Arc::strong_count(&self.demands) > 1
+    }
+
     /// Removes and returns the checksums of the beginning of an extent.
     pub(crate) fn take(&self, extent: &Extent) -> Option<PartialSum> {
         let sum = self
@@ -107,7 +128,7 @@ impl EarlyChecksums {
         let sums = Arc::clone(self);
         uring::spawn(async move {
             for bytes in rest {
-                if !sum.update_while_free(bytes.as_ref()).await {
+                if !sum.update_while_free(bytes.as_ref(), &sums).await {
                     break;
                 }
             }

@@ -111,7 +111,7 @@ pub use self::committer::{
 pub use self::committer_requests::{CommitterRequest, CommitterSender, DownloadCount, Spawn};
 pub use self::consumer::Consumer;
 pub use self::damaged_content::{DamagedContent, Recheck};
-pub use self::early_checksums::EarlyChecksums;
+pub use self::early_checksums::{ChecksumDemand, EarlyChecksums};
 pub use self::error::StoreError;
 pub use self::event_log::{EventInterests, EventLog, EventPage, EventSignal, EventSubscription, StoredEvent};
 pub use self::file_reader::{BlobRange, FileChunk, FileReader};

@@ -72,7 +72,9 @@ impl Store {
     ///
     /// If this start has used up its IDs.
     pub fn small_content(&self, bytes: Vec<u8>) -> Result<(FileContent, Option<InlineBlob>), StoreError> {
-        let sha256 = (bytes.len() <= CHECKSUM_AT_UPLOAD_MAX_BYTES).then(|| sha256_of(&bytes));
+        let early = &self.0.shared.early_checksums;
+        let is_hashed_now = bytes.len() <= CHECKSUM_AT_UPLOAD_MAX_BYTES || early.is_demanded();
+        let sha256 = is_hashed_now.then(|| sha256_of(&bytes));
         if bytes.is_empty() {
             let content = FileContent {
                 extents: Vec::new(),
@@ -90,7 +92,6 @@ impl Store {
             crc32: crc32fast::hash(&bytes),
         };
         if sha256.is_none() && EarlyChecksums::has_time_for(bytes.len()) {
-            let early = &self.0.shared.early_checksums;
             early.finish_later(&extent, PartialSum::default(), vec![bytes.clone()]);
         }
         Ok((content_of(extent, sha256), Some(InlineBlob { id, bytes })))

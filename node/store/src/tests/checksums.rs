@@ -101,3 +101,22 @@ fn a_large_file_does_not_delay_the_checksum_of_another_association() {
         (None, Some(large))
     );
 }
+
+#[test]
+fn uploads_hash_their_own_bytes_only_while_that_is_demanded() {
+    let mut life = Life::open(&SimDisk::new(1, Faults::default()), &MemoryStore::default()).unwrap();
+    let (key, bytes) = (association(0), vec![7; 100_000]);
+    let store = life.store_of(key).clone();
+    let sha256_at_upload = || store.small_content(bytes.clone()).unwrap().0.sha256;
+    let demand = store.demand_checksums();
+    assert_eq!(sha256_at_upload(), Some(sha256_of(&bytes)));
+    let expected = upload(&mut life, key, "/large", 5_000_001);
+    drop(demand);
+    assert_eq!(sha256_at_upload(), None);
+    assert!(
+        life.pool
+            .run_until(store.hash_some_files(&mut ChecksumJob::default()))
+            .unwrap()
+    );
+    assert_eq!(checksum(&store, key, "/large"), Some(expected));
+}
