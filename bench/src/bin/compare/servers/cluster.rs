@@ -116,16 +116,9 @@ fn start(place: &ServerEnvironment, number: u16, replicas: u8) -> Result<Running
 
 /// Returns a port that is followed by enough free ones.
 fn free_ports() -> Result<u16, String> {
-    let failed = |error: std::io::Error| format!("no free port: {error}");
-    loop {
-        let any = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).map_err(failed)?;
-        let first = any.local_addr().map_err(failed)?.port();
-        let Some(last) = first.checked_add(PORTS) else {
-            continue;
-        };
-        let mut all = (first + 1..last).map(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)));
-        if all.all(|listener| listener.is_ok()) {
-            return Ok(first);
-        }
-    }
+    let is_free = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
+    // These are below the ports that the kernel gives to outgoing connections.
+    let mut firsts = (10_000..19_000).step_by(PORTS.into());
+    let first = firsts.find(|first| (*first..first + PORTS).all(is_free));
+    first.ok_or_else(|| "no free ports".to_owned())
 }
