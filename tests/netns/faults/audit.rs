@@ -13,7 +13,7 @@ use filegrid_test_history::{Access, MISSING};
 use filegrid_test_s3::Store;
 use serde_json::{Value, json};
 
-use super::load::{Customer, Load, PROBED, size_of, value_of};
+use super::load::{Customer, DAMAGED, Load, PROBED, size_of, value_of};
 use super::{now, wait};
 use crate::netns::net::HUB;
 use crate::netns::site::{Site, curl};
@@ -193,6 +193,12 @@ impl Consumers {
                 matches!(file.0, 200 | 404)
             });
             let bytes = (file.0 == 200).then_some(file.1);
+            if let Some(bytes) = bytes.as_ref().filter(|bytes| value_of(bytes) == DAMAGED) {
+                println!(
+                    "{path} has {} bytes that no client has sent as a file",
+                    bytes.len()
+                );
+            }
             history.end(
                 &path,
                 begun,

@@ -20,7 +20,7 @@ use super::{now, pause};
 use crate::netns::site::curl;
 
 /// Value of a read whose bytes no client has written.
-const DAMAGED: u64 = u64::MAX;
+pub(super) const DAMAGED: u64 = u64::MAX;
 /// File of the probes, which no webhook or mirror follows.
 pub(super) const PROBED: &str = "/probe";
 /// Time after which a probe tries again.
@@ -144,7 +144,11 @@ impl Load {
             );
             let access = match (is_upload, outcome) {
                 (true, Some(true)) => Some(Access::Write(value)),
-                (true, _) => Some(Access::Attempt(value)),
+                (true, _) => {
+                    let took_ms = now_ms() - begun_ms;
+                    println!("  {protocol:?} to host {host} has failed for {path} after {took_ms} ms");
+                    Some(Access::Attempt(value))
+                }
                 (false, Some(true)) => {
                     let value = std::fs::read(&local).map_or(DAMAGED, |bytes| value_of(&bytes));
                     if value == DAMAGED {
