@@ -150,13 +150,27 @@ fn writes_may_come_in_any_order() {
 
 #[test]
 #[ignore = "slow"]
+fn a_file_is_not_published_without_the_bytes_of_a_refused_write() {
+    let server = server();
+    let mut sftp = Sftp::start(&server);
+    sftp.put("/f", b"old");
+    for offset in [u64::MAX - 1, 1 << 40] {
+        let open = sftp.open("/f", PUT);
+        assert_eq!(sftp.write(&open, 0, b"first"), OK);
+        assert_eq!(sftp.write(&open, offset, b"far"), FAILURE);
+        assert_eq!(sftp.write(&open, 5, b"later"), FAILURE);
+        assert_eq!(sftp.close(&open), FAILURE);
+        assert_eq!(sftp.get("/f"), b"old");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
 fn what_nobody_writes_is_zero() {
     let server = server();
     let mut sftp = Sftp::start(&server);
     let open = sftp.open("/f", PUT);
     assert_eq!(sftp.write(&open, 300_000, b"end"), OK);
-    assert_eq!(sftp.write(&open, u64::MAX - 1, b"far"), FAILURE);
-    assert_eq!(sftp.write(&open, 1 << 40, b"far"), FAILURE);
     assert_eq!(sftp.close(&open), OK);
     let bytes = sftp.get("/f");
     assert_eq!(bytes.len(), 300_003);

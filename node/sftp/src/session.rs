@@ -210,8 +210,17 @@ impl Session {
                 return true;
             }
         };
+        let written = match request {
+            Request::Write { handle, .. } | Request::Copy { to: handle, .. } => Some(handle),
+            _ => None,
+        };
         // Boxed, so that an idle session does not hold the memory of the largest request.
         let done = Box::pin(self.request(id, request, packet)).await;
+        if matches!(done, Err(RequestError::Error(_)))
+            && let Some((upload, _)) = written.and_then(|handle| self.handles.writer(handle))
+        {
+            upload.note_lost_write();
+        }
         answer(id, done, &self.files, &self.outlet, &self.flow)
     }
 

@@ -44,6 +44,8 @@ pub(super) struct Upload {
     room: Option<UploadRoom>,
     /// Reason why the quota has refused a write. The file can then no longer be published.
     refusal: Option<QuotaRefusal>,
+    /// True once any write has failed, with the same effect.
+    has_lost_write: bool,
     /// True if the session has removed the file, which is then never published.
     is_removed: bool,
     /// Modification time that the client has set, in Unix milliseconds.
@@ -63,6 +65,7 @@ impl Upload {
             continued: None,
             room: None,
             refusal: None,
+            has_lost_write: false,
             is_removed: false,
             mtime: None,
             written: 0,
@@ -166,9 +169,18 @@ impl Upload {
 
     /// Refuses all work after a refused write: later bytes would leave a gap, which is stored as zeros.
     fn check_not_refused(&self) -> Result<(), Error> {
-        self.refusal
-            .clone()
-            .map_or(Ok(()), |reason| Err(Error::QuotaExceeded(reason)))
+        match &self.refusal {
+            Some(reason) => Err(Error::QuotaExceeded(reason.clone())),
+            None if self.has_lost_write => Err(Error::Conflict(
+                "an earlier write to this file has failed: begin anew".to_owned(),
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// Notes that a request has not stored its bytes. Its cause may pass, as a lease that has lapsed does.
+    pub(super) fn note_lost_write(&mut self) {
+        self.has_lost_write = true;
     }
 
     /// Returns true if writes by the handle that has opened the file go to its end.
