@@ -318,7 +318,9 @@ impl DataConnection {
         }
         if let Some(failure) = failure {
             let is_empty = matches!(failure, Error::Disconnected) && self.was_cut_off() && self.moved == 0;
-            if is_empty && control_outlives(abort, ended).await && !abort.is_revoked() {
+            // curl closes a connection whose handshake takes too long, and sends PASV. Its file is not empty.
+            let is_meant = || !abort.is_revoked() && !abort.is_superseded.get();
+            if is_empty && control_outlives(abort, ended).await && is_meant() {
                 return UploadEnd::EmptyWithoutNotify;
             }
             return UploadEnd::Broken;
