@@ -72,7 +72,7 @@ impl Machine {
     pub(super) fn run(&self, words: &[&str]) -> Value {
         let output = self.command(words).output().unwrap();
         let errors = String::from_utf8_lossy(&output.stderr);
-        let result: Value = serde_json::from_slice(&output.stdout).expect(&errors);
+        let result: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{errors}"));
         assert_eq!(output.status.success(), result["leftOutCount"] == 0, "{result}");
         result
     }
