@@ -39,7 +39,7 @@ fn transfers() -> Vec<Route<Api>> {
     let unfinished = RouteRules::managing("uploads", &[Scope::FileCreate, Scope::FileDelete]);
     let links = files("links", &[Scope::LinkCreate]);
     let single = files("download", &[Scope::FileRead, Scope::Edge]).compatible(&["path"]);
-    let multi = files("download", &[Scope::FileRead]).compatible(&["id"]);
+    let multi = files("download", &[Scope::FileRead]).compatible(&["id", "release"]);
     // Their handlers relay the requests, because only they can read the association in the URL.
     let secret_url = |operation| RouteRules::new(operation).any_query();
     vec![
