@@ -90,7 +90,7 @@ fn an_import_copies_names_times_and_empty_directories() {
     let users = server.ask_admin(server.operator_token(), "GET", &users, &Value::Null);
     assert_eq!(users.json()["items"].as_array().unwrap().len(), 1);
 
-    write(root, "sizes/1", b"y", 1_700_000_000_001);
+    write(root, "sizes/1", b"y", 1_700_000_001_000);
     write(root, "sizes/new", b"new", 1_700_000_000_000);
     fs::remove_dir_all(root.join("a b")).unwrap();
     let third = import(&server, root, &[]);

@@ -193,7 +193,9 @@ fn a_killed_pull_shows_no_half_file_and_continues_it() {
     // The second version must not continue the first.
     interrupt(1);
     interrupt(2);
-    assert_eq!(machine.pull(&[])["resumedBytes"], 16 * MIB);
+    // The short last chunk may have arrived too.
+    let resumed_bytes = machine.pull(&[])["resumedBytes"].as_u64().unwrap();
+    assert!([16 << 20, 18 << 20].contains(&resumed_bytes), "{resumed_bytes}");
     assert_equal(&server, &machine.copy);
 }
 
