@@ -1,4 +1,6 @@
-//! Helpers for the tests of `filegridctl push`, `pull` and `import files`. Their directory on the server is `/old`.
+//! Helpers for the tests of `filegridctl push`, `pull` and `import files`.
+//!
+//! Their directory on the server is `/old`.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -270,7 +272,7 @@ pub(super) fn assert_equal(server: &Server, source: &Path) {
     assert_eq!(remote_tree(server), local_tree(source, ""));
 }
 
-/// Asserts that a follower's directory has the files of the server, whose times it gets in whole seconds.
+/// Asserts that a follower's directory has the files of the server, with times in whole seconds.
 #[track_caller]
 pub(super) fn assert_followed(server: &Server, copy: &Path) {
     let has_sum = |file: &Option<(u64, i64, String)>| file.as_ref().is_none_or(|(_, _, sum)| !sum.is_empty());

@@ -148,7 +148,7 @@ pub(crate) fn load_user_keys(
     fields.collect()
 }
 
-/// Reads the name and password of an account, and returns them as the body of a login; `None` without a name.
+/// Returns the name and password of an account as the body of a login; `None` without a name.
 pub(crate) fn load_account(
     file: Option<&Path>,
     variables: impl Iterator<Item = (String, String)>,

@@ -29,7 +29,7 @@ pub(crate) struct FileUses {
     shards: Mutex<Vec<Arc<ShardFiles>>>,
     /// Files that were closed without a sync, while backups may still be writing them.
     closing: Mutex<Vec<Closing>>,
-    /// False if there are none, which spares the shards that lock. Only a cancelled upload leaves such a file.
+    /// False if there are none, which spares the shards that lock. Cancelled uploads leave them.
     has_closing: AtomicBool,
 }
 

@@ -1,4 +1,4 @@
-//! Import of a directory of files: a [push](crate::transfer) by an API user that the operator creates for it.
+//! Import of a directory of files: a [push](crate::transfer) by a temporary API user.
 
 use std::path::Path;
 use std::sync::mpsc::{RecvTimeoutError, channel};

@@ -4,7 +4,7 @@ use globset::{GlobBuilder, GlobSet};
 
 use super::split_path;
 
-/// Name of the file with the cursor of `pull --follow`. The names of unfinished downloads begin with it too.
+/// Name of the file with the cursor of `pull --follow`, and prefix of unfinished downloads.
 pub(super) const CURSOR_FILE: &str = ".filegrid-pull";
 /// End of the name of an unfinished download.
 pub(super) const UNFINISHED_SUFFIX: &str = ".part";

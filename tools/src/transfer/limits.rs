@@ -36,5 +36,7 @@ pub(super) const RESPONSE_MAX_BYTES: u64 = 256 << 20;
 pub(super) const LIST_PAGE_COUNT: usize = 10_000;
 /// Maximum time until the list of the metadata cluster has all changes from before a transfer.
 pub(super) const LIST_LAG_MAX: Duration = Duration::from_secs(300);
-/// Names of a local directory that are in memory at a time: some 20 MB. A larger directory is read several times.
+/// Names of a local directory that are in memory at a time: some 20 MB.
+///
+/// A larger directory is read several times.
 pub(super) const NAMES_MAX_COUNT: usize = 250_000;

@@ -44,7 +44,7 @@ impl ListedEntry {
     }
 }
 
-/// Entries in the order of `/api/list/tree`: each directory before its contents, and siblings by their bytes.
+/// Entries in the order of `/api/list/tree`: directories before their contents, siblings by bytes.
 pub(super) struct Listing<'a> {
     server: &'a Server,
     /// Path that is listed. It has an entry only if it is a file.

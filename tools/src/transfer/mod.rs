@@ -100,7 +100,7 @@ impl PullOptions {
     }
 }
 
-/// Returns the rest of a path from a directory on, unless the path lies outside. The directory itself has no rest.
+/// Returns the rest of a path from a directory on; `None` if the path lies outside.
 fn rest_below<'p>(path: &'p str, directory: &str) -> Option<&'p str> {
     let rest = path.strip_prefix(directory)?;
     (rest.is_empty() || rest.starts_with('/')).then_some(rest)

@@ -93,7 +93,7 @@ impl Attempt<'_> {
 }
 
 impl Server {
-    /// Logs in at the first node that can be reached. A client that `is_patient` repeats its requests without end.
+    /// Logs in at the first node that can be reached. A client that `is_patient` never gives up.
     ///
     /// # Errors
     ///

@@ -1,4 +1,4 @@
-//! `--clients`: whole programs copy a tree to their server and back, on loopback and over the delay line.
+//! `--clients`: whole programs copy a tree to their server and back.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -199,7 +199,7 @@ impl Contestant<'_> {
     }
 }
 
-/// Measures the rows `small`, `distant-small`, `mixed` and `distant-mixed`, as far as `is_wanted` accepts them.
+/// Measures those of the rows `small`, `distant-small`, `mixed` and `distant-mixed` that are wanted.
 ///
 /// # Errors
 ///

@@ -20,7 +20,9 @@ use crate::transfer::server::{accept, encode};
 
 /// Bytes of an archive for each file besides its content: two headers with the longest name.
 const HEADERS_MAX_BYTES: u64 = 1024;
-/// Number of files up to which each is synced. More get one sync of their filesystem, which also waits for others.
+/// Number of files up to which each is synced.
+///
+/// More files get one sync of their filesystem, which also waits for the writes of other programs.
 const SYNCED_EACH_MAX_COUNT: usize = 8;
 
 type Archive = ZipArchive<Cursor<Vec<u8>>>;
@@ -138,7 +140,7 @@ impl Pull<'_> {
     }
 }
 
-/// Reads the content of a file, and returns its time. Returns `None` for a wrong checksum or another size.
+/// Reads the content of a file, and returns its time; `None` for a wrong checksum or size.
 fn read_entry(archive: &mut Archive, index: usize, file: &Wanted, content: &mut Vec<u8>) -> Option<i64> {
     let mut entry = archive.by_index(index).ok()?;
     content.clear();

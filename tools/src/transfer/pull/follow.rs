@@ -1,4 +1,4 @@
-//! `pull --follow`: reads the change feed, and saves its cursor after the changes of each page are durable.
+//! `pull --follow`: reads the change feed, and saves its cursor once the changes are durable.
 
 use std::convert::Infallible;
 use std::io::{self, Write as _};

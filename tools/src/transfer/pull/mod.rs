@@ -55,7 +55,7 @@ struct Wanted {
 }
 
 enum Origin {
-    /// The list has this time and SHA-256. `looks_equal` is true if the local file has the same size and time.
+    /// The list has this time and SHA-256. The local file `looks_equal` by its size and time.
     List {
         modified_ms: i64,
         checksum: String,

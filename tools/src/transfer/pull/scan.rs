@@ -162,7 +162,7 @@ impl<'a> Scan<'a> {
         Ok(())
     }
 
-    /// Passes the local entries of the present directory before a name, or all. Returns the entry with that name.
+    /// Passes the local entries before a name, or all. Returns the entry with that name.
     fn pass_until(&mut self, name: Option<&str>) -> Result<Option<LocalEntry>, TransferError> {
         let (pull, name) = (self.pull, name.map(str::as_bytes));
         let Some(level) = self.levels.last_mut() else {

@@ -150,7 +150,9 @@ impl<'a> Forms<'a> {
     }
 }
 
-/// Range of a file that must not change. Its last bytes are withheld if it has, so the server discards the request.
+/// Range of a file that must not change.
+///
+/// Its last bytes are withheld if it has changed, so the server discards the request.
 pub(super) struct SourceReader<'a> {
     file: &'a File,
     state: FileState,

@@ -31,45 +31,46 @@ pub(crate) struct ClientKind {
 /// Returns all programs, ours first.
 pub(crate) fn all() -> Vec<ClientKind> {
     use Service::{Ftp, Http, Sftp};
-    let kind = |name, server, service, divisor, command| ClientKind {
+    vec![
+        kind("filegridctl, filegrid", filegrid::kind, Http, 1, filegridctl),
+        kind("rclone, 16 transfers, MinIO", minio::kind, Http, 40, |copy| {
+            rclone_s3(copy, 16)
+        }),
+        kind("rclone, 64 transfers, MinIO", minio::kind, Http, 40, |copy| {
+            rclone_s3(copy, 64)
+        }),
+        kind("rclone, 16 transfers, OpenSSH", openssh::kind, Sftp, 40, |copy| {
+            rclone_sftp(copy, 16)
+        }),
+        kind("rclone, 64 transfers, OpenSSH", openssh::kind, Sftp, 40, |copy| {
+            rclone_sftp(copy, 64)
+        }),
+        kind("rsync, OpenSSH", openssh::kind, Sftp, 1, rsync),
+        kind(
+            "WebDAV of rclone, 32 transfers, filegrid",
+            filegrid::kind,
+            Http,
+            40,
+            rclone_webdav,
+        ),
+        kind("lftp, 32 transfers, filegrid", filegrid::kind, Ftp, 40, lftp),
+    ]
+}
+
+fn kind(
+    name: &'static str,
+    server: fn() -> ServerKind,
+    service: Service,
+    divisor: u64,
+    command: fn(&TreeCopy<'_>) -> Result<Command, String>,
+) -> ClientKind {
+    ClientKind {
         name,
         server,
         service,
         divisor,
         command,
-    };
-    let (filegrid, minio, openssh): (fn() -> _, fn() -> _, fn() -> _) =
-        (filegrid::kind, minio::kind, openssh::kind);
-    vec![
-        kind(
-            "filegridctl, filegrid",
-            filegrid,
-            Http,
-            1,
-            filegridctl as fn(&TreeCopy<'_>) -> _,
-        ),
-        kind("rclone, 16 transfers, MinIO", minio, Http, 40, |copy| {
-            rclone_s3(copy, 16)
-        }),
-        kind("rclone, 64 transfers, MinIO", minio, Http, 40, |copy| {
-            rclone_s3(copy, 64)
-        }),
-        kind("rclone, 16 transfers, OpenSSH", openssh, Sftp, 40, |copy| {
-            rclone_sftp(copy, 16)
-        }),
-        kind("rclone, 64 transfers, OpenSSH", openssh, Sftp, 40, |copy| {
-            rclone_sftp(copy, 64)
-        }),
-        kind("rsync, OpenSSH", openssh, Sftp, 1, rsync),
-        kind(
-            "WebDAV of rclone, 32 transfers, filegrid",
-            filegrid,
-            Http,
-            40,
-            rclone_webdav,
-        ),
-        kind("lftp, 32 transfers, filegrid", filegrid, Ftp, 40, lftp),
-    ]
+    }
 }
 
 impl TreeCopy<'_> {
@@ -187,7 +188,8 @@ fn rsync(copy: &TreeCopy<'_>) -> Result<Command, String> {
 fn lftp(copy: &TreeCopy<'_>) -> Result<Command, String> {
     let ([from, to], reverse) = (copy.ends(""), if copy.is_upload { "-R" } else { "" });
     let script = format!(
-        "set ftp:ssl-allow no; open -u {USER},{PASSWORD} ftp://{}; mirror {reverse} --parallel=32 --no-perms '{from}' '{to}'",
+        "set ftp:ssl-allow no; open -u {USER},{PASSWORD} ftp://{}; \
+         mirror {reverse} --parallel=32 --no-perms '{from}' '{to}'",
         copy.door.target.authority
     );
     let mut command = Program::need("lftp")?.command();
