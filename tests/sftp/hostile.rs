@@ -1,7 +1,5 @@
 //! Tests of malicious clients, and of clients that disconnect at critical moments.
 
-use std::time::Duration;
-
 use filegrid_harness::sftp::{
     FAILURE, NAME, OK, PUT, READ, Sftp, read_fields, server, server_with, write_fields,
 };
@@ -108,7 +106,7 @@ fn whoever_takes_no_replies_gets_no_more() {
         assert_eq!((reply[0], &reply[1..5]), (103, id.to_be_bytes().as_slice()));
     }
     // The node closes the window, or the connection if it has just granted the wide window.
-    let is_stopped = (0..400).any(|_| !sftp.flood(requests.clone(), Duration::from_secs(2)));
+    let is_stopped = sftp.is_flood_stopped(&requests, 40 << 20);
     assert!(is_stopped, "the server must stop taking requests");
     assert_eq!(other.get("/f").len(), 2_000_000);
 }

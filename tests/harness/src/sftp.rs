@@ -228,12 +228,34 @@ impl Sftp {
         let _ = self.runtime.block_on(self.channel.data(bytes.as_slice()));
     }
 
-    /// Sends bytes and returns true if the server accepts them within a timeout.
-    pub fn flood(&mut self, bytes: Vec<u8>, timeout: Duration) -> bool {
-        let sent = self.channel.data(bytes.as_slice());
+    /// Sends bytes again and again, and returns true if the server stops that before `max_bytes`.
+    ///
+    /// A server stops it by closing the connection, or by opening a closed window for only a few bytes.
+    pub fn is_flood_stopped(&mut self, bytes: &[u8], max_bytes: usize) -> bool {
+        const FEW_BYTES: usize = 100;
+        let (channel, session) = (&self.channel, &self.session);
+        let flood = async {
+            let (mut sent, mut was_closed) = (0, false);
+            while sent < max_bytes {
+                let window = channel.writable_packet_size().await;
+                if session.is_closed() || (was_closed && (1..FEW_BYTES).contains(&window)) {
+                    return true;
+                }
+                was_closed = window == 0;
+                let rest = &bytes[sent % bytes.len()..];
+                let part = &rest[..window.min(rest.len())];
+                if part.is_empty() {
+                    tokio::time::sleep(Duration::from_millis(1)).await;
+                } else if channel.data(part).await.is_err() {
+                    return true;
+                }
+                sent += part.len();
+            }
+            false
+        };
         self.runtime
-            .block_on(async { tokio::time::timeout(timeout, sent).await })
-            .is_ok_and(|sent| sent.is_ok())
+            .block_on(async { tokio::time::timeout(Duration::from_secs(60), flood).await })
+            .unwrap_or_else(|_| panic!("the server must open the window or close the connection"))
     }
 
     /// Receives a packet without its length. Returns `None` after the end of the session.
