@@ -45,8 +45,11 @@ impl WallClock {
     }
 }
 
-/// A filesystem of 400 MiB that holds `DATA`. Drop it before its node. Needs root and loop devices.
+/// A filesystem of 400 MiB that holds `DATA` until its node is dropped. Needs root and loop devices.
 pub struct Volume(PathBuf);
+
+/// Mount of a [`Volume`]. The node owns it, because a node that outlives its disk logs errors.
+pub(crate) struct Mount(PathBuf);
 
 impl Volume {
     /// Stops a node, moves its `DATA` to a new filesystem, and starts it again.
@@ -61,6 +64,7 @@ impl Volume {
         assert_success(&run(Command::new("mount")
             .args(["-o", "loop"])
             .args([&image, &data])));
+        server.own_mount(Mount(data.clone()));
         let volume = Self(data.clone());
         let _ = std::fs::remove_file(old.join("ballast"));
         assert_success(&run(Command::new("cp").arg("-a").args([old.join("."), data])));
@@ -93,8 +97,14 @@ impl Volume {
 
 impl Drop for Volume {
     fn drop(&mut self) {
+        // A node cannot be killed while it waits for a frozen filesystem.
         let _ = Command::new("fsfreeze").arg("--unfreeze").arg(&self.0).output();
-        // The node may still run, and the kernel closes the files of a killed process's rings a moment later.
+    }
+}
+
+impl Drop for Mount {
+    fn drop(&mut self) {
+        // The kernel closes the files of a killed process's rings a moment later.
         let _ = Command::new("umount").arg("--lazy").arg(&self.0).status();
     }
 }

@@ -14,6 +14,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::Value;
 
 pub use self::command::{failed_start, node_command, node_command_with, program};
+use crate::machine::Mount;
 use crate::signal::{self, Signal};
 use crate::{Patience, process};
 
@@ -21,6 +22,8 @@ use crate::{Patience, process};
 pub struct Server {
     child: Child,
     data: PathBuf,
+    /// Dropped before the directory that contains it.
+    mount: Option<Mount>,
     directory: Option<tempfile::TempDir>,
     /// Port of the REST API without TLS.
     pub port: u16,
@@ -154,6 +157,7 @@ impl Server {
         let mut server = Self {
             child,
             data: data.to_owned(),
+            mount: None,
             directory: None,
             port: 0,
             ports: Value::Null,
@@ -231,6 +235,7 @@ impl Server {
     pub fn start_again_by(&mut self, change: impl FnOnce(&mut Command)) {
         let mut next = Self::on(&self.data, std::mem::take(&mut self.settings), change);
         next.has_tls_client = self.has_tls_client;
+        next.mount = self.mount.take();
         let directory = self.directory.take();
         let keys = std::mem::take(&mut self.keys);
         let operator_token = std::mem::take(&mut self.operator_token);
@@ -243,6 +248,10 @@ impl Server {
         self.token = self.login(&keys);
         self.keys = keys;
         self.operator_token = operator_token;
+    }
+
+    pub(crate) fn own_mount(&mut self, mount: Mount) {
+        self.mount = Some(mount);
     }
 
     /// Sends SIGTERM, and does not wait.
@@ -280,7 +289,7 @@ impl Server {
     fn prepare_end(&mut self) {
         let Ok(status) = self.child.try_wait() else { return };
         match (status, std::thread::panicking()) {
-            (Some(status), true) => println!("The node has ended with {status}:\n{}", self.log()),
+            (Some(status), true) => eprintln!("The node has ended with {status}:\n{}", self.log()),
             (None, false) => {
                 // The check of the log reports a message that stays missing, once the node has been killed.
                 let mut attempts = 0..200;
@@ -395,7 +404,8 @@ impl Server {
         for line in &complaints {
             let mut known = self.announced.iter().chain(&self.tolerated);
             let is_known = refuses_io_uring && line.contains("cannot use io_uring");
-            assert!(is_known || known.any(|text| line.contains(text)), "{log}");
+            let is_known = is_known || known.any(|text| line.contains(text));
+            assert!(is_known, "the test did not announce {line}\n{log}");
         }
         for text in &self.announced {
             assert!(complaints.iter().any(|line| line.contains(text)), "{text}: {log}");
