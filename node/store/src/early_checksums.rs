@@ -5,8 +5,9 @@
 //!
 //! While a job is far behind, uploads hash all their bytes, and so cannot outrun it.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use aws_lc_rs::digest;
@@ -14,7 +15,11 @@ use filegrid_base::{shard_load, uring};
 use filegrid_tree::{BlobId, Extent};
 use parking_lot::Mutex;
 
-use crate::limits::{CHECKSUM_SLICE_BYTES, EARLY_CHECKSUMS_MAX_COUNT, EARLY_CHECKSUMS_WAITING_MAX_BYTES};
+use crate::batch_sha256::Sha256Batch;
+use crate::limits::{
+    CHECKSUM_SLICE_BYTES, EARLY_CHECKSUMS_GATHER_TIME, EARLY_CHECKSUMS_MAX_COUNT,
+    EARLY_CHECKSUMS_WAITING_MAX_BYTES,
+};
 
 thread_local! {
     /// Bytes that tasks of this shard still have to hash.
@@ -77,11 +82,22 @@ fn key_of(extent: &Extent) -> ExtentKey {
     (extent.blob, extent.offset, extent.length, extent.crc32)
 }
 
+/// Copies of the small blobs that a shard is about to hash.
+pub(crate) type SmallUploads = Sha256Batch<ExtentKey, Vec<u8>>;
+
+/// What is known about the bytes of a new extent.
+pub(crate) enum EarlySum {
+    /// State after its first bytes, or after all.
+    Beginning(Box<PartialSum>),
+    /// SHA-256 of all its bytes, which cannot be continued.
+    Whole([u8; 32]),
+}
+
 /// Checksums of the beginnings of new extents. All shards share them.
 #[derive(Default)]
 pub struct EarlyChecksums {
     /// Newer and older results. Nobody takes those of aborted uploads, so the older ones make room.
-    sums: Mutex<[HashMap<ExtentKey, Box<PartialSum>>; 2]>,
+    sums: Mutex<[HashMap<ExtentKey, EarlySum>; 2]>,
     /// Each [`ChecksumDemand`] has a reference.
     demands: Arc<()>,
 }
@@ -103,13 +119,37 @@ impl EarlyChecksums {
     }
 
     /// Removes and returns the checksums of the beginning of an extent.
-    pub(crate) fn take(&self, extent: &Extent) -> Option<PartialSum> {
-        let sum = self
-            .sums
-            .lock()
-            .iter_mut()
-            .find_map(|sums| sums.remove(&key_of(extent)))?;
-        Some(*sum)
+    pub(crate) fn take(&self, extent: &Extent) -> Option<EarlySum> {
+        let mut sums = self.sums.lock();
+        sums.iter_mut().find_map(|sums| sums.remove(&key_of(extent)))
+    }
+
+    /// Hashes a small blob soon, together with the others of its shard, if that has time for it.
+    pub(crate) fn hash_later(
+        self: &Arc<Self>,
+        waiting: &Rc<RefCell<SmallUploads>>,
+        extent: &Extent,
+        bytes: &[u8],
+    ) {
+        let before = waiting.borrow().bytes();
+        if !Self::has_time_for(before + bytes.len()) {
+            return;
+        }
+        waiting.borrow_mut().push(key_of(extent), bytes.to_vec());
+        if before > 0 {
+            return;
+        }
+        let (sums, waiting) = (Arc::clone(self), Rc::clone(waiting));
+        uring::spawn(async move {
+            uring::sleep(EARLY_CHECKSUMS_GATHER_TIME).await;
+            let batch = waiting.take();
+            let bytes = batch.bytes();
+            WAITING_BYTES.set(WAITING_BYTES.get() + bytes);
+            for (key, sha256) in batch.hash_while(shard_load::is_free).await {
+                sums.keep(key, EarlySum::Whole(sha256));
+            }
+            WAITING_BYTES.set(WAITING_BYTES.get() - bytes);
+        });
     }
 
     /// Adds the last bytes of an extent to its checksums in a task of its own, and keeps the result.
@@ -122,7 +162,7 @@ impl EarlyChecksums {
         let key = key_of(extent);
         let bytes: usize = rest.iter().map(|bytes| bytes.as_ref().len()).sum();
         if !Self::has_time_for(bytes) {
-            return self.keep(key, sum);
+            return self.keep_beginning(key, sum);
         }
         WAITING_BYTES.set(WAITING_BYTES.get() + bytes);
         let sums = Arc::clone(self);
@@ -133,24 +173,26 @@ impl EarlyChecksums {
                 }
             }
             WAITING_BYTES.set(WAITING_BYTES.get() - bytes);
-            sums.keep(key, sum);
+            sums.keep_beginning(key, sum);
         });
     }
 
-    /// Returns true if [`EarlyChecksums::finish_later`] would hash so many bytes.
-    pub(crate) fn has_time_for(bytes: usize) -> bool {
+    fn has_time_for(bytes: usize) -> bool {
         shard_load::is_free() && WAITING_BYTES.get() + bytes <= EARLY_CHECKSUMS_WAITING_MAX_BYTES
     }
 
-    fn keep(&self, key: ExtentKey, sum: PartialSum) {
-        if sum.length == 0 {
-            return;
+    fn keep_beginning(&self, key: ExtentKey, sum: PartialSum) {
+        if sum.length > 0 {
+            self.keep(key, EarlySum::Beginning(Box::new(sum)));
         }
+    }
+
+    fn keep(&self, key: ExtentKey, sum: EarlySum) {
         let mut sums = self.sums.lock();
         let [newer, older] = &mut *sums;
         let is_full = newer.len() >= EARLY_CHECKSUMS_MAX_COUNT / 2;
         let dropped = is_full.then(|| std::mem::replace(older, std::mem::take(newer)));
-        newer.insert(key, Box::new(sum));
+        newer.insert(key, sum);
         drop(sums);
         drop(dropped);
     }

@@ -22,13 +22,14 @@
 //! | `event_log`, `notices`, `consumer` | stored events; events that are not stored; rows of consumers |
 //! | `history` | the rows of events, and the search in them |
 //! | `resumable`, `usage` | unfinished uploads; stored bytes and quotas |
-//! | `early_checksums`, `checksums` | SHA-256 from memory; from the disk |
+//! | `early_checksums`, `checksums`, `batch_sha256` | SHA-256 from memory; from the disk; of many files at once |
 //! | `scrub`, `orphan_gc` | background work on blobs |
 //! | `fingerprint`, `stored_blobs`, `repair` | equal files and intact blobs of replicas; their repair |
 //! | `lineage` | which of two replicas has changes that the other lacks |
 //! | `moves` | copying an association to the store of another node |
 //! | `node_state`, `start_numbers`, `ship_progress` | `DATA/state`; the progress of log shipping |
 
+mod batch_sha256;
 mod blob;
 mod blob_directories;
 mod blob_index;
@@ -249,6 +250,8 @@ struct Inner {
     /// Memory for streams to other threads, while there are some.
     chunk_buffers: RefCell<Weak<ChunkBuffers>>,
     ids: RefCell<IdGenerator>,
+    /// Small uploads that wait for their checksums.
+    small_uploads: Rc<RefCell<early_checksums::SmallUploads>>,
     /// Versions with damaged bytes: each is reported once per start, and not hashed again.
     unreadable: RefCell<HashSet<u64>>,
 }
@@ -271,6 +274,7 @@ impl Store {
             reader,
             hot_files,
             chunk_buffers: RefCell::default(),
+            small_uploads: Rc::default(),
             ids: RefCell::new(ids),
             unreadable: RefCell::default(),
         }))

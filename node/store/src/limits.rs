@@ -88,6 +88,14 @@ pub(crate) const BLOB_ALLOCATE_MAX_BYTES: u64 = 64 << 20;
 pub(crate) const CHECKSUM_AT_UPLOAD_MAX_BYTES: usize = 8 << 10;
 /// Bytes of a file hashed before the job yields: some 150 microseconds of CPU.
 pub(crate) const CHECKSUM_SLICE_BYTES: usize = 256 << 10;
+/// Small files that are hashed at once: with AVX-512 at most some 600 microseconds of CPU.
+pub(crate) const CHECKSUM_LANES_MAX_COUNT: usize = 16;
+/// Share of the vector lanes that must be busy for that to be faster than one file after the other.
+pub(crate) const CHECKSUM_LANES_BUSY_MIN_PERCENT: usize = 60;
+/// Bytes of small files that the job reads before it hashes them, so that it finds similar lengths.
+pub(crate) const CHECKSUM_BATCH_BYTES: usize = 4 << 20;
+/// Time in which a shard gathers small uploads to hash them at once.
+pub(crate) const EARLY_CHECKSUMS_GATHER_TIME: Duration = Duration::from_millis(5);
 /// Checksums of new blobs that wait for the job: 10 MiB.
 pub(crate) const EARLY_CHECKSUMS_MAX_COUNT: usize = 1 << 15;
 /// Bytes of stored uploads that a shard keeps until it has hashed them: some milliseconds of CPU.

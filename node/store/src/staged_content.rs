@@ -15,7 +15,6 @@ use super::{
     FileChunk, FileReader, FileSender, FileStream, InlineBlob, PinSet, StagedBlob, Store, StoreError,
     sha256_of,
 };
-use crate::early_checksums::{EarlyChecksums, PartialSum};
 use crate::limits::{CHECKSUM_AT_UPLOAD_MAX_BYTES, INLINE_MAX_BYTES, SEND_SLICE_BYTES};
 
 /// Content for a command of another thread. Its blobs are removed unless a command refers to them.
@@ -91,8 +90,8 @@ impl Store {
             length: bytes.len() as u64,
             crc32: crc32fast::hash(&bytes),
         };
-        if sha256.is_none() && EarlyChecksums::has_time_for(bytes.len()) {
-            early.finish_later(&extent, PartialSum::default(), vec![bytes.clone()]);
+        if sha256.is_none() {
+            early.hash_later(&self.0.small_uploads, &extent, &bytes);
         }
         Ok((content_of(extent, sha256), Some(InlineBlob { id, bytes })))
     }

@@ -1,0 +1,93 @@
+//! SHA-256 of many small contents at once, each in a lane of the CPU's vector instructions.
+
+use filegrid_base::uring;
+
+use crate::limits::{CHECKSUM_LANES_BUSY_MIN_PERCENT, CHECKSUM_LANES_MAX_COUNT};
+use crate::sha256_of;
+
+/// Small contents that wait to be hashed together, each with what its owner needs to use the result.
+pub(crate) struct Sha256Batch<T, B> {
+    contents: Vec<(T, B)>,
+    bytes: usize,
+}
+
+impl<T, B> Default for Sha256Batch<T, B> {
+    fn default() -> Self {
+        Self {
+            contents: Vec::new(),
+            bytes: 0,
+        }
+    }
+}
+
+impl<T, B: AsRef<[u8]>> Sha256Batch<T, B> {
+    pub(crate) fn push(&mut self, owner: T, content: B) {
+        self.bytes += content.as_ref().len();
+        self.contents.push((owner, content));
+    }
+
+    /// Returns the length of all contents together.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Returns the SHA-256 of each content, in any order, or of fewer if `has_time` turns false.
+    ///
+    /// Other tasks run in between.
+    pub(crate) async fn hash_while(mut self, has_time: fn() -> bool) -> Vec<(T, [u8; 32])> {
+        // All lanes take as long as the longest content.
+        self.contents.sort_by_key(|(_, content)| content.as_ref().len());
+        let (owners, contents): (Vec<_>, Vec<_>) = self.contents.into_iter().unzip();
+        let contents: Vec<_> = contents.iter().map(AsRef::as_ref).collect();
+        let lanes = tape_sha256::lane_width().min(CHECKSUM_LANES_MAX_COUNT);
+        let mut sums = Vec::with_capacity(contents.len());
+        while let Some(rest @ [next, ..]) = contents.get(sums.len()..) {
+            uring::yield_now().await;
+            if !has_time() {
+                break;
+            }
+            let group = rest.get(..lanes).unwrap_or(rest);
+            if fills(group, lanes) {
+                let mut found = vec![[0; 32]; group.len()];
+                tape_sha256::hash_many(group, &mut found);
+                sums.append(&mut found);
+            } else {
+                sums.push(sha256_of(next));
+            }
+        }
+        owners.into_iter().zip(sums).collect()
+    }
+}
+
+/// Returns true if the contents keep so many lanes busy that these are faster than one content after the other.
+fn fills(contents: &[&[u8]], lanes: usize) -> bool {
+    let lengths = || contents.iter().map(|content| content.len());
+    let capacity = lengths().max().unwrap_or(0) * lanes;
+    contents.len() > 1 && lengths().sum::<usize>() * 100 >= capacity * CHECKSUM_LANES_BUSY_MIN_PERCENT
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::rngs::SmallRng;
+    use rand::{Rng as _, SeedableRng as _};
+
+    use super::*;
+
+    #[test]
+    fn each_content_gets_the_sum_that_it_has_alone() {
+        let mut random = SmallRng::seed_from_u64(1);
+        for count in 0..70 {
+            // Similar lengths share the lanes, and these cross the ends of blocks.
+            let shortest = random.gen_range(0..1000) * (count % 3);
+            let mut batch = Sha256Batch::default();
+            for _ in 0..count {
+                let mut content = vec![0; shortest + random.gen_range(0..200)];
+                random.fill(content.as_mut_slice());
+                batch.push(sha256_of(&content), content);
+            }
+            let sums = futures::executor::block_on(batch.hash_while(|| true));
+            assert_eq!(sums.len(), count);
+            assert!(sums.iter().all(|(alone, together)| alone == together));
+        }
+    }
+}
