@@ -7,6 +7,7 @@
 //! | `uring`, `mailbox` | the runtime of shards, with sockets and files; channels between threads |
 //! | `shard_load` | the load of each shard, by which connections move |
 //! | `runtime_thread`, `stop_signal`, `clock` | threads with tokio; the signal that stops them; the time |
+//! | `core_sharing` | threads that move to the core of a shard |
 //! | `trusted_clock` | the time for everything that removes by age |
 //! | `primary` | the right to serve a group that has other replicas |
 //! | `error`, `error_code` | the error of a request; its code for programs |
@@ -20,6 +21,7 @@ pub mod access_log;
 pub mod budget;
 pub mod client_network;
 pub mod clock;
+pub mod core_sharing;
 pub mod error;
 pub mod error_code;
 pub mod fair_queue;

@@ -14,8 +14,8 @@ use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
-use filegrid_base::clock;
 use filegrid_base::open_sessions::OpenSession;
+use filegrid_base::{clock, core_sharing};
 use filegrid_files::BufferMemory;
 use filegrid_files::limits::BUFFER_MIN_BYTES;
 use futures::StreamExt as _;
@@ -25,8 +25,8 @@ use parking_lot::Mutex;
 
 use crate::limits::{
     SFTP_REPLIES_JOINED_BYTES, SFTP_REPLIES_MAX_BYTES, SFTP_REQUESTS_CUT_OFF_BYTES, SFTP_REQUESTS_FREE_BYTES,
-    SFTP_REQUESTS_MAX_BYTES, SFTP_STREAM_STALLED_MAX_BYTES, SFTP_TIGHT_WINDOW_BYTES, SFTP_WIDE_WINDOW_BYTES,
-    SFTP_WIDE_WINDOW_ROOM_BYTES, SFTP_WINDOW_BYTES, SSH_UNANSWERED_MAX_COUNT,
+    SFTP_REQUESTS_MAX_BYTES, SFTP_STREAM_STALLED_MAX_BYTES, SFTP_TIGHT_WINDOW_BYTES, SFTP_TURN_MAX_BYTES,
+    SFTP_WIDE_WINDOW_BYTES, SFTP_WIDE_WINDOW_ROOM_BYTES, SFTP_WINDOW_BYTES, SSH_UNANSWERED_MAX_COUNT,
 };
 
 /// Buffers that russh fills for each message: one for its length, and one for the rest.
@@ -461,6 +461,9 @@ impl Replies {
 
     /// Counts bytes of replies as sent.
     pub(super) fn taken(&self, bytes: usize) {
+        if bytes > SFTP_TURN_MAX_BYTES {
+            core_sharing::leave();
+        }
         self.unsent.bytes.fetch_sub(bytes, Ordering::AcqRel);
         self.unsent.waker.wake();
     }

@@ -67,6 +67,8 @@ pub(crate) const SFTP_WIDE_WINDOW_ROOM_BYTES: usize =
 ///
 /// No budget would count the overhead of many small allocations.
 pub(crate) const SFTP_REQUEST_PACKED_MAX_BYTES: u16 = 1 << 10;
+/// Longest request or reply that costs an SSH thread less than waking another core.
+pub(crate) const SFTP_TURN_MAX_BYTES: usize = 16 << 10;
 /// Unsent replies of a session: enough to keep the client busy.
 pub(crate) const SFTP_REPLIES_MAX_BYTES: usize = 1 << 20;
 /// Size up to which small replies are sent together.

@@ -5,12 +5,13 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use filegrid_base::core_sharing::{self, Partner};
 use futures::Stream;
 use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 
 use super::flow_control::Backlog;
-use crate::limits::SFTP_REQUEST_PACKED_MAX_BYTES;
+use crate::limits::{SFTP_REQUEST_PACKED_MAX_BYTES, SFTP_TURN_MAX_BYTES};
 
 /// Length in [`Waiting::packed`] that stands for the next of the large requests.
 const LARGE: u16 = 0;
@@ -57,6 +58,8 @@ struct Waiting {
     large: VecDeque<Vec<u8>>,
     /// True after either end was dropped.
     is_closed: bool,
+    /// Core that the session's shard has offered at the last request.
+    core: Option<usize>,
 }
 
 impl Waiting {
@@ -117,14 +120,21 @@ impl RequestSender {
             return;
         }
         self.0.backlog.add(request.len());
+        let is_turn = waiting.packed.is_empty() && request.len() <= SFTP_TURN_MAX_BYTES;
+        let (core, session) = (waiting.core.filter(|_| is_turn), Arc::as_ptr(&self.0).addr());
         waiting.push(request);
         drop(waiting);
+        match core {
+            Some(core) => core_sharing::take_turn(Partner { session, core }),
+            None => core_sharing::leave(),
+        }
         self.0.receiver.wake();
     }
 }
 
 impl Drop for RequestSender {
     fn drop(&mut self) {
+        core_sharing::leave();
         self.0.waiting.lock().is_closed = true;
         self.0.receiver.wake();
     }
@@ -135,6 +145,7 @@ impl Stream for RequestReceiver {
 
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<QueuedRequest>> {
         let mut waiting = self.0.waiting.lock();
+        waiting.core = core_sharing::offered_core();
         match waiting.pop() {
             // The backlog contains these bytes already.
             Some(bytes) => Poll::Ready(Some(QueuedRequest {

@@ -76,6 +76,8 @@ pub(super) async fn relay_session(
         request_id: log.id,
         what,
     };
+    // Looking up a name may start a thread, which inherits the cores of this one.
+    filegrid_base::core_sharing::leave();
     let passed = match header.write() {
         Some(header) => match peers.dial(node, &header).await {
             Ok(link) => {

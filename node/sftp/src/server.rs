@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use filegrid_auth::Login;
+use filegrid_base::core_sharing;
 use filegrid_base::local_groups::LocalGroups;
 use filegrid_base::metrics::ClientProtocol;
 use filegrid_base::runtime_thread::RuntimeThread;
@@ -404,6 +405,8 @@ async fn serve(
     let Ok(stream) = TcpStream::from_std(stream) else {
         return;
     };
+    // An idle session may have left this thread on the core of a shard.
+    core_sharing::leave();
     let ip = peer.ip().to_canonical();
     let handler = Connection::new(Arc::clone(&shared), ip, Arc::clone(&flow), Arc::clone(&live));
     let started = tokio::time::Instant::now();
