@@ -21,6 +21,7 @@ jobs:
           rustup toolchain install 1.95 --profile minimal
           rustup default 1.95
           rustup target add x86_64-unknown-linux-musl aarch64-unknown-linux-musl
+          rustup component add llvm-tools
           pip install cargo-zigbuild ziglang
           sudo apt-get update -q
           sudo apt-get install -yq debian-archive-keyring mmdebstrap pebble qemu-user-static runc skopeo \
