@@ -201,14 +201,14 @@ impl<'a> Contest<'a> {
             Some(service) => kind.speaks.contains(&service),
             None => kind.role != Role::Floor,
         };
-        let mut entries: Vec<(&ServerKind, Entry, usize)> = kinds
+        let mut entries: Vec<(&ServerKind, Entry)> = kinds
             .iter()
             .filter(takes_part)
-            .map(|kind| (*kind, entry(kind), self.rounds.min(kind.rounds_max)))
+            .map(|kind| (*kind, entry(kind)))
             .collect();
         for round in 0..=self.rounds {
-            entries.retain_mut(|(kind, entry, rounds)| {
-                if entry.failed.is_some() || round > *rounds || self.interrupted.load(Ordering::Relaxed) {
+            entries.retain_mut(|(kind, entry)| {
+                if entry.failed.is_some() || self.interrupted.load(Ordering::Relaxed) {
                     return true;
                 }
                 let done = one(self, kind, round);
@@ -226,7 +226,7 @@ impl<'a> Contest<'a> {
                 true
             });
         }
-        entries.into_iter().map(|(_, entry, _)| entry).collect()
+        entries.into_iter().map(|(_, entry)| entry).collect()
     }
 
     /// Returns the running server of a kind, and starts it if needed.

@@ -24,7 +24,8 @@ pub(crate) struct Machine {
     congestion_control: String,
     /// Median time to write and flush 4 KiB, in microseconds.
     flush_us: f64,
-    day: String,
+    /// Day of the measurement, as in `2026-12-31`.
+    pub(crate) day: String,
     /// Commit of the working directory.
     pub(crate) commit: String,
 }

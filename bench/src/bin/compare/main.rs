@@ -43,11 +43,11 @@ use crate::results::Results;
 use crate::rows::{Row, Work};
 use crate::servers::{Install, Role, ServerEnvironment, ServerKind, client_programs, cluster};
 
-/// Beginnings of the names of the other servers and floors in a short run.
+/// Beginnings of the names of the variants, other servers and floors in a short run.
 const SHORT_SERVERS: [&str; 8] = [
+    "filegrid, PUT",
     "nginx",
     "MinIO",
-    "Garage",
     "SeaweedFS",
     "vsftpd",
     "pure-ftpd",
@@ -65,7 +65,7 @@ struct Options {
     /// Only servers whose names begin with one of these, such as filegrid,nginx
     #[arg(long, value_delimiter = ',')]
     servers: Vec<String>,
-    /// Only small files, concurrent large uploads and distant clients, with the main servers
+    /// Only the transfers of the README and small uploads by SFTP, with the main servers
     #[arg(long, conflicts_with = "cluster")]
     short: bool,
     /// Program filegrid to measure [default: the one beside this program]
@@ -235,10 +235,6 @@ fn select(options: &Options) -> (Vec<ServerKind>, Vec<Row>) {
     if options.short {
         let is_listed = |kind: &ServerKind| SHORT_SERVERS.iter().any(|name| kind.name.starts_with(name));
         kinds.retain(|kind| kind.role == Role::Ours || is_listed(kind));
-        // Further rounds of the slow servers would take a quarter of the run.
-        for kind in kinds.iter_mut().filter(|kind| kind.divisor > 1) {
-            kind.rounds_max = 1;
-        }
         rows = rows::short();
     }
     if options.baseline.is_some() {

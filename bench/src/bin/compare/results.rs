@@ -1,5 +1,6 @@
 //! Saved results: a complete and a short run for each machine, from which the docs get their tables.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -69,7 +70,7 @@ impl Results {
         Ok(())
     }
 
-    /// Reads all runs of the repository at `root`, ordered by machine, the short run first.
+    /// Reads all runs of the repository at `root`, the newest first.
     ///
     /// # Errors
     ///
@@ -82,7 +83,13 @@ impl Results {
             .iter()
             .map(|path| read(path))
             .collect::<Result<Vec<_>, _>>()?;
-        all.sort_by_key(|run| (run.machine.slug(), !run.is_short));
+        all.sort_by_key(|run| {
+            (
+                Reverse(run.machine.day.clone()),
+                run.machine.slug(),
+                !run.is_short,
+            )
+        });
         Ok(all)
     }
 

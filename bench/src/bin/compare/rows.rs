@@ -185,21 +185,21 @@ pub(crate) fn of_clusters() -> Vec<Row> {
     rows
 }
 
-/// Returns the rows of a short run: small files, concurrent large uploads and distant clients.
+/// Returns the rows of a short run: the transfers of the README, and small uploads by SFTP.
 pub(crate) fn short() -> Vec<Row> {
-    const IDS: [&str; 9] = [
-        "http-upload-8",
+    const IDS: [&str; 10] = [
+        "http-upload-1g",
+        "http-download-1g",
         "http-upload-4k",
         "http-download-4k",
         "http-upload-4k-64",
         "http-upload-64k",
         "http-download-64k",
-        "ftp-stor-4k",
-        "ftp-retr-4k",
+        "ftp-stor-1g",
+        "sftp-get-1g",
         "sftp-put-4k",
     ];
-    let is_part = |row: &Row| IDS.contains(&row.id) || matches!(row.work, Work::Distant(_));
-    all().into_iter().filter(is_part).collect()
+    all().into_iter().filter(|row| IDS.contains(&row.id)).collect()
 }
 
 fn http() -> Vec<Row> {

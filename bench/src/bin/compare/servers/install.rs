@@ -39,13 +39,7 @@ pub(crate) fn install(source: Install) -> Result<(), String> {
     std::fs::create_dir_all(&peers).map_err(|error| format!("{}: {error}", peers.display()))?;
     match source {
         // Returns quickly if everything is built.
-        Install::Ours => {
-            let packages = ["filegrid", "filegrid-meta", "filegridctl", "filegrid-bench"];
-            let packages = packages.iter().flat_map(|package| ["-p", *package]);
-            run(Command::new("cargo")
-                .args(["build", "--profile", "dist"])
-                .args(packages))
-        }
+        Install::Ours => run(Command::new("cargo").args(["build", "--release"])),
         Install::Apt(package) => run(Command::new("apt-get").args(["install", "-qy", package])),
         Install::Unpack(packages) => unpack(&peers, packages),
         Install::Pip(package) => {

@@ -101,8 +101,6 @@ pub(crate) struct ServerKind {
     pub(crate) deletes_directories: bool,
     /// Divisor of the number of small files in a round, for servers that would need minutes for all.
     pub(crate) divisor: u64,
-    /// Maximum number of measured rounds.
-    pub(crate) rounds_max: usize,
     /// Source of the server.
     pub(crate) install: Install,
     /// Returns the installed version, if any.
@@ -139,7 +137,6 @@ const PEER: ServerKind = ServerKind {
     flushes_content_only: false,
     deletes_directories: true,
     divisor: 1,
-    rounds_max: usize::MAX,
     install: Install::Ours,
     version: || None,
     start: |_| Err("the server has no start function".to_owned()),
