@@ -10,7 +10,7 @@ use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
 use crate::{shard_load, uring};
 
-/// Turns in a row after which a thread moves, so that it does not move between the requests of a large transfer.
+/// Turns in a row after which a thread moves. A large transfer has fewer.
 const TURNS_MIN_COUNT: u32 = 16;
 
 /// Session that takes turns with a shard.
@@ -35,7 +35,9 @@ struct Visit {
     former_cores: CpuSet,
 }
 
-/// True for each core that a thread has moved to. A second thread there would wait while other cores are idle.
+/// True for each core that a thread has moved to.
+///
+/// A second thread there would wait while other cores are idle.
 static HAS_GUEST: [AtomicBool; CpuSet::MAX_CPU] = [const { AtomicBool::new(false) }; CpuSet::MAX_CPU];
 
 thread_local! {

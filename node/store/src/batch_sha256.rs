@@ -59,7 +59,7 @@ impl<T, B: AsRef<[u8]>> Sha256Batch<T, B> {
     }
 }
 
-/// Returns true if the contents keep so many lanes busy that these are faster than one content after the other.
+/// Returns true if the contents keep enough lanes busy to be faster than one after the other.
 fn fills(contents: &[&[u8]], lanes: usize) -> bool {
     let lengths = || contents.iter().map(|content| content.len());
     let capacity = lengths().max().unwrap_or(0) * lanes;

@@ -118,7 +118,7 @@ fn mark(entry: &Entry) -> &'static str {
     }
 }
 
-/// Formats the table of the README for the machine of the newest run, with the sentences that explain it.
+/// Formats the table of the README for the machine of the newest run, with its explanations.
 ///
 /// Each line comes from the newest run that has its row.
 ///
