@@ -158,6 +158,67 @@ fn a_hash_in_a_database_never_becomes_the_password() {
 }
 
 #[test]
+fn users_of_sftpgo_keep_their_expiry_protocols_names_and_factors() {
+    let place = Workplace::new();
+    let user = |name: &str, filters: Value| {
+        json!({
+            "username": name, "status": 1, "password": HASH, "home_dir": "/a", "permissions": { "/": ["*"] },
+            "expiration_date": 4_102_444_800_000_i64, "filters": filters,
+        })
+    };
+    let patterns = |path| json!({ "file_patterns": [{ "path": path, "allowed_patterns": ["*.csv"] }] });
+    let single = ["publickey", "password", "keyboard-interactive"];
+    let users = [
+        user("anna", json!({ "denied_protocols": ["FTP"] })),
+        user("bert", patterns("/")),
+        user("carl", json!({ "denied_login_methods": single })),
+        user("dora", patterns("/in")),
+        user("emil", json!({ "denied_login_methods": ["password"] })),
+        user(
+            "fred",
+            json!({ "denied_protocols": ["FTP", "SSH", "DAV", "HTTP"] }),
+        ),
+    ];
+    place.write("dump", json!({ "users": users }).to_string());
+    let expected = [
+        "anna RW true",
+        "bert RW false file_patterns",
+        "carl RW true",
+        "dora RW false file_patterns",
+        "emil RW false denied_login_methods",
+        "fred RW false",
+    ];
+    assert_eq!(place.import("sftpgo dump"), expected);
+    let [anna, bert, carl] = ["anna", "bert", "carl"].map(|name| place.account(name));
+    assert_eq!(anna["expiresAt"], "2100-01-01T00:00:00.000Z");
+    assert_eq!(anna["protocols"], json!(["sftp", "webdav", "http"]));
+    assert_eq!(bert["allowedNames"], json!(["*.csv"]));
+    assert_eq!(
+        (&carl["requireKeyAndPassword"], &carl["protocols"]),
+        (&json!(true), &json!(["sftp"]))
+    );
+
+    let shown = place
+        .run("account update anna --protocols= --denied-names *.exe,*.bat")
+        .stdout;
+    let lines = "\nExpires at: 2100-01-01T00:00:00.000Z\nDenied names: *.exe, *.bat\n";
+    assert!(String::from_utf8(shown).unwrap().ends_with(lines));
+    place.write(
+        "dump",
+        json!({ "users": [user("gina", patterns("/"))] }).to_string(),
+    );
+    assert_eq!(
+        place.import("sftpgo dump --waive expiry,file_patterns"),
+        ["gina RW true"]
+    );
+    let gina = place.account("gina");
+    assert!(
+        gina["expiresAt"].is_null() && gina["allowedNames"].is_null(),
+        "{gina}"
+    );
+}
+
+#[test]
 fn restrictions_of_sftpgo_are_applied_or_disable_the_account() {
     let place = Workplace::new();
     let user = |name: &str, mut user: Value| {
@@ -188,7 +249,7 @@ fn restrictions_of_sftpgo_are_applied_or_disable_the_account() {
         "anna RW true",
         "bert RW false permissions",
         "carl RW false denied_ip,new_field",
-        "dora RW false expiry,groups",
+        "dora RW false groups",
     ];
     assert_eq!(place.import("sftpgo dump"), expected);
     let anna = place.account("anna");
@@ -246,12 +307,7 @@ fn restrictions_of_system_users_are_applied_or_disable_the_account() {
     let users = [
         ("anna", "/bin/sh", "20000:0:99999:7::", "RO true"),
         ("bert", "/sbin/nologin", "20000:0:99999:7::", "RO false shell"),
-        (
-            "carl",
-            "/bin/sh",
-            "20000:0:1:7::99999",
-            "RO false expiry,password-age",
-        ),
+        ("carl", "/bin/sh", "20000:0:1:7::99999", "RO false password-age"),
         ("dora", "/bin/sh", "20000:0:99999:7::", "RO false ftpusers"),
     ];
     let passwd = users.map(|(name, shell, _, _)| format!("{name}:x:1000:1000::/none/{name}:{shell}\n"));

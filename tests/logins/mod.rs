@@ -1,8 +1,10 @@
 //! Black-box tests of the logins of people, and of the rights that they can be given.
 
 mod certificates;
+mod guards;
 mod management;
 mod providers;
+mod restrictions;
 mod second_factor;
 mod self_service;
 

@@ -107,6 +107,17 @@ fn the_directory_of_a_renamed_account_does_not_pass_to_the_next_person_with_its_
 }
 
 #[test]
+fn the_root_of_a_local_account_does_not_become_a_personal_directory() {
+    let (server, provider) = with_provider();
+    anna(&server, &json!({"chroot": "/home/sales"}));
+    let refused = expect(
+        401,
+        sign_on(&server, &provider, "1", "sales@guest.example", "staff"),
+    );
+    assert!(text(&refused["detail"]).contains("another person"), "{refused}");
+}
+
+#[test]
 fn a_mistyped_placeholder_is_refused_instead_of_giving_everybody_one_directory() {
     let server = Server::start_with(&SETTINGS);
     for (chroot, status) in [
@@ -134,7 +145,7 @@ fn an_old_session_at_the_provider_opens_files_but_adds_no_app_password() {
         ("?fresh=true", None, 201),
     ] {
         let begun = BegunLogin::at(&server, "http", &format!("{provider}{query}"));
-        assert_eq!(begun.has_max_age, !query.is_empty());
+        assert_eq!(begun.asks_again, !query.is_empty());
         let claims =
             json!({"sub": "1", "preferred_username": NAME, "groups": ["staff"], "auth_time": auth_time});
         let login = begun.finish(&server, &claims);

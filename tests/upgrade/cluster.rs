@@ -280,8 +280,9 @@ fn create(home: &Path, port: u16, programs: &Path) -> (Cluster, Vec<String>, Vec
 }
 
 /// Returns the values of account fields that the last version would drop or refuse.
-fn new_account_values() -> [(&'static str, Value); 4] {
+fn new_account_values() -> [(&'static str, Value); 5] {
     [
+        ("DeniedNames", json!(["*.exe"])),
         ("CreateParents", json!(true)),
         ("AllowSha1", json!(true)),
         ("ConvertAscii", json!(true)),

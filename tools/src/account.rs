@@ -31,6 +31,8 @@ struct AccountInfo {
     #[serde(flatten)]
     limits: LimitsInfo,
     #[serde(flatten)]
+    restrictions: RestrictionsInfo,
+    #[serde(flatten)]
     client_options: ClientOptions,
 }
 
@@ -76,6 +78,64 @@ impl ClientOptions {
     }
 }
 
+// Restrictions of an account. Absent ones do not change, and the server splits lists at their commas.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, clap::Args)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct RestrictionOptions {
+    /// Time from which the account counts as disabled, such as 2030-01-31T18:00:00Z. "" removes it.
+    #[arg(long, value_name = "TIME")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) expires_at: Option<String>,
+    /// Allowed protocols among ftp, ftps, sftp, webdav and http, separated by commas. "" allows all.
+    #[arg(long, value_name = "NAMES")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) protocols: Option<String>,
+    /// Patterns for the names of new files, such as "*.csv,*.xml". "" allows all.
+    #[arg(long, value_name = "PATTERNS")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) allowed_names: Option<String>,
+    /// Patterns that the names of new files may not match. "" denies none.
+    #[arg(long, value_name = "PATTERNS")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) denied_names: Option<String>,
+    /// SSH logins need a key, and then the password. "false" ends that.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) require_key_and_password: Option<bool>,
+}
+
+/// Restrictions in a response.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct RestrictionsInfo {
+    expires_at: String,
+    protocols: Vec<String>,
+    allowed_names: Vec<String>,
+    denied_names: Vec<String>,
+    require_key_and_password: bool,
+}
+
+impl RestrictionsInfo {
+    /// Returns a line for each restriction that is set.
+    fn lines(&self) -> String {
+        let ssh = if self.require_key_and_password {
+            "key and password"
+        } else {
+            ""
+        };
+        let all = [
+            ("Expires at", self.expires_at.clone()),
+            ("Protocols", self.protocols.join(", ")),
+            ("Allowed names", self.allowed_names.join(", ")),
+            ("Denied names", self.denied_names.join(", ")),
+            ("SSH needs", ssh.to_owned()),
+        ];
+        let set = all.iter().filter(|(_, value)| !value.is_empty());
+        set.flat_map(|(label, value)| [*label, ": ", value.as_str(), "\n"])
+            .collect()
+    }
+}
+
 /// Values of a new account, or new values of an existing one. Absent values do not change.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -107,6 +167,9 @@ pub struct AccountValues {
     /// Limits.
     #[serde(flatten, serialize_with = "serialize_limits")]
     pub limits: LimitsChange,
+    /// End date, protocols, names of files, and factors of SSH logins.
+    #[serde(flatten)]
+    pub(crate) restrictions: RestrictionOptions,
     /// Options for its clients.
     #[serde(flatten)]
     pub(crate) client_options: ClientOptions,
@@ -241,7 +304,8 @@ fn new_password() -> Result<String, String> {
 /// Returns the output for an account, with a generated password that cannot be shown again.
 fn account_output(mut account: Value, generated: Option<String>) -> Result<CommandOutput, String> {
     let info: AccountInfo = read(&account)?;
-    let mut text = account_line(&info) + &info.limits.lines() + &info.client_options.line();
+    let mut text =
+        account_line(&info) + &info.limits.lines() + &info.restrictions.lines() + &info.client_options.line();
     if let Some(password) = generated {
         text += &format!("Password: {password}\n");
         account["password"] = password.into();

@@ -8,8 +8,8 @@ use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::Party;
 use filegrid_common::credentials;
-use filegrid_common::registry::{Access, Account, FoundAccount, Registry};
-use filegrid_tree::{AssociationId, TreePath};
+use filegrid_common::registry::{Access, Account, FoundAccount, Registry, Restrictions};
+use filegrid_tree::{AssociationId, Protocol, TreePath};
 
 use super::login::{Attempt, Login};
 use super::own_uploads::OwnUploads;
@@ -41,6 +41,8 @@ pub struct AccountPrincipal {
     pub allow_sha1: bool,
     /// True if FTP transfers in `TYPE A` convert line ends.
     pub convert_ascii: bool,
+    /// Restrictions of the account. A change of them ends the session.
+    pub restrictions: Restrictions,
     /// Address of the client, behind trusted proxies and relays too.
     pub client: IpAddr,
     /// True if the login was by an app password.
@@ -65,17 +67,24 @@ impl AccountPrincipal {
             create_parents: account.create_parents,
             allow_sha1: account.allow_sha1,
             convert_ascii: account.convert_ascii,
+            restrictions: account.restrictions.clone(),
             client,
             is_app_password: false,
             version: account.version,
         })
     }
 
+    /// Returns true if the account has expired, which changes no registry.
+    #[must_use]
+    pub fn has_expired(&self) -> bool {
+        self.restrictions.expires_at.is_some() && self.restrictions.has_expired(clock::now_ms())
+    }
+
     /// Returns true if the account may still use its session.
     ///
     /// It is enabled, has not changed since the login, and may connect from the network of the client. If not, the
     /// session must end. Check this whenever
-    /// [`RegistryCache::version`](super::RegistryCache::version) has changed.
+    /// [`RegistryCache::version`](super::RegistryCache::version) has changed, or the account has expired.
     #[must_use]
     pub fn is_current(&self, registry: &Registry) -> bool {
         let association = self.association;
@@ -88,6 +97,7 @@ impl AccountPrincipal {
         };
         let association = state.association();
         account.enabled
+            && !self.has_expired()
             && account.version == self.version
             && !has_left(registry, account)
             && association.enabled
@@ -103,7 +113,8 @@ impl Login {
     ///
     /// # Errors
     ///
-    /// - [`Error::Unauthorized`] for a disabled account, and for a wrong name, password or network (equally slow).
+    /// - [`Error::Unauthorized`] for a disabled or expired account.
+    /// - [`Error::Unauthorized`] for a wrong name, password, network or protocol (equally slow).
     /// - [`Error::TooManyRequests`] after too many failed logins.
     /// - [`Error::Unavailable`] if too many logins are waiting or the node is cut off from the cluster.
     pub async fn account(
@@ -111,8 +122,9 @@ impl Login {
         login: &str,
         password: String,
         peer: IpAddr,
+        protocol: Protocol,
     ) -> Result<AccountPrincipal, Error> {
-        let (found, principal) = self.first_factor(login, password, peer).await?;
+        let (found, principal) = self.first_factor(login, password, peer, protocol).await?;
         if found.account.logins.totp.is_some() && !principal.is_app_password {
             let detail = "the account has a second factor: use an app password or a key";
             return Err(Error::Unauthorized(detail.to_owned()));
@@ -126,6 +138,7 @@ impl Login {
         login: &str,
         password: String,
         peer: IpAddr,
+        protocol: Protocol,
     ) -> Result<(FoundAccount, AccountPrincipal), Error> {
         self.registry.check_contact()?;
         let registry = self.registry.current();
@@ -136,10 +149,12 @@ impl Login {
             None => format!("account/{login}"),
         };
         let found = registry.lookup(login);
-        // A client from another network must learn nothing, so its account is unknown there. Its attempts count under
-        // another name, or they would delay it after the operator has allowed the network.
+        // A client from another network or with another protocol must learn nothing, so its account is unknown there.
+        // Its attempts count under another name, or they would delay it after the operator has allowed them.
         let (found, forbidden) = match found {
-            Some(found) if !is_allowed(&found, peer) => (None, Some(found)),
+            Some(found) if !is_allowed(&found, peer) || !found.account.restrictions.allows(protocol) => {
+                (None, Some(found))
+            }
             found => (found, None),
         };
         if forbidden.is_some() {
@@ -162,12 +177,15 @@ impl Login {
         let imported = (credentials::is_imported(&hash) && !is_app_password).then(|| password.clone());
         let is_right = is_app_password || (is_possible && self.check(attempt, password, hash).await?);
         if let Some(forbidden) = &forbidden {
-            log_forbidden(forbidden.account.association, &forbidden.account.username, peer);
+            log_refusal(&forbidden.account, peer, protocol);
         }
         let found = found.filter(|_| is_right);
         let found =
             found.ok_or_else(|| Error::Unauthorized("the name or the password is not valid".to_owned()))?;
-        if !found.is_enabled() {
+        if found.account.restrictions.has_expired(clock::now_ms()) {
+            return Err(Error::Unauthorized("the account has expired".to_owned()));
+        }
+        if !found.is_active(clock::now_ms()) {
             let detail = "the account or its association is disabled";
             return Err(Error::Unauthorized(detail.to_owned()));
         }
@@ -229,7 +247,7 @@ impl Login {
                 .lookup(login)
                 .filter(|found| found.account.accepts_key(blob))
         };
-        self.admit(find, peer, "the name or the public key is not valid")
+        self.admit_to_ssh(find, peer, "the name or the public key is not valid")
     }
 
     /// Logs in with a name and a certificate. `accepts` checks that for the account of the name.
@@ -244,7 +262,7 @@ impl Login {
         peer: IpAddr,
     ) -> Result<AccountPrincipal, Error> {
         let find = |registry: &Registry| registry.lookup(login).filter(|found| accepts(&found.account));
-        self.admit(find, peer, "the name or the certificate is not valid")
+        self.admit_to_ssh(find, peer, "the name or the certificate is not valid")
     }
 
     /// Logs in by name alone, for clients that were authenticated by other means.
@@ -255,7 +273,7 @@ impl Login {
     /// - [`Error::Unavailable`] if the node is cut off from the cluster.
     pub fn account_by_name(&self, login: &str, peer: IpAddr) -> Result<AccountPrincipal, Error> {
         let refusal = format!("there is no account {login}, or it is disabled");
-        self.admit(|registry| registry.lookup(login), peer, &refusal)
+        self.admit_to_ssh(|registry| registry.lookup(login), peer, &refusal)
     }
 
     /// Logs in by account ID, for sessions that another node has authenticated and relays to this one.
@@ -279,6 +297,17 @@ impl Login {
         self.admit(find, peer, "there is no such account here, or it is disabled")
     }
 
+    /// Works like [`Login::admit`] for an account that may use SFTP.
+    fn admit_to_ssh(
+        &self,
+        find: impl FnOnce(&Registry) -> Option<FoundAccount>,
+        peer: IpAddr,
+        refusal: &str,
+    ) -> Result<AccountPrincipal, Error> {
+        let account = self.admit(find, peer, refusal)?;
+        check_protocol(&account.restrictions, Protocol::Sftp).map(|()| account)
+    }
+
     /// Logs in to the account that `find` returns, if it is enabled and may connect from this network.
     fn admit(
         &self,
@@ -288,7 +317,7 @@ impl Login {
     ) -> Result<AccountPrincipal, Error> {
         self.registry.check_contact()?;
         let registry = self.registry.current();
-        match find(&registry).filter(FoundAccount::is_enabled) {
+        match find(&registry).filter(|found| found.is_active(clock::now_ms())) {
             Some(found) if is_allowed(&found, peer) => {
                 check_enrolled(&found.account)?;
                 check_confirmed(&registry, &found.account)?;
@@ -314,6 +343,23 @@ fn has_app_password(account: &Account, password: &str) -> bool {
     })
 }
 
+/// Checks that an account with these restrictions may use a protocol.
+///
+/// # Errors
+///
+/// [`Error::Unauthorized`], which names the protocol.
+pub fn check_protocol(restrictions: &Restrictions, protocol: Protocol) -> Result<(), Error> {
+    if restrictions.allows(protocol) {
+        return Ok(());
+    }
+    let name = match protocol {
+        Protocol::Ftp => "FTP without TLS",
+        Protocol::Api | Protocol::Web => "the web client or the REST API",
+        Protocol::Ftps | Protocol::Sftp | Protocol::Scp | Protocol::WebDav => protocol.name(),
+    };
+    Err(Error::Unauthorized(format!("the account may not use {name}")))
+}
+
 fn check_enrolled(account: &Account) -> Result<(), Error> {
     if account.logins.must_enrol() {
         let detail = "the account needs a second factor: log in with a browser, and set one up";
@@ -333,6 +379,20 @@ fn check_confirmed(registry: &Registry, account: &Account) -> Result<(), Error> 
 
 pub(super) fn is_allowed(found: &FoundAccount, client: IpAddr) -> bool {
     found.association.limits.allows(client) && found.account.limits.allows(client)
+}
+
+/// Logs that an account may not use the protocol or else the network of a client.
+fn log_refusal(account: &Account, client: IpAddr, protocol: Protocol) {
+    if account.restrictions.allows(protocol) {
+        return log_forbidden(account.association, &account.username, client);
+    }
+    tracing::info!(
+        user = account.username,
+        association = %account.association,
+        %client,
+        protocol = protocol.name(),
+        "login refused: the protocols of the account do not contain that of the client"
+    );
 }
 
 /// Logs the reason of a refused login. The client gets the same error as for a wrong password or key.

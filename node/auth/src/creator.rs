@@ -87,7 +87,7 @@ pub fn missing_right(
             let scopes = account.access.token_scopes().or(account.logins.scopes);
             (
                 account.enabled,
-                has_left(registry, account),
+                has_left(registry, account) || account.restrictions.has_expired(clock::now_ms()),
                 scopes,
                 &account.chroot,
             )

@@ -61,7 +61,7 @@ use std::sync::Arc;
 pub use filegrid_common::credentials::UserKeys;
 pub use filegrid_common::registry::{Scope, Scopes};
 
-pub use self::account::AccountPrincipal;
+pub use self::account::{AccountPrincipal, check_protocol};
 pub use self::account_managers::warn_of_missing_file_scopes;
 pub use self::bootstrap::{BootstrapCredentials, first_registry};
 pub use self::creator::{

@@ -63,7 +63,8 @@ impl<'r> TokenOwner<'r> {
                 .map(|user| Self::User(user)),
             Some(id) => Self::account_with_id(registry, association, id).filter(|_| {
                 let account = registry.account(association, id);
-                account.is_some_and(|account| account.enabled && !has_left(registry, account))
+                account
+                    .is_some_and(|account| account.is_active(clock::now_ms()) && !has_left(registry, account))
             }),
         };
         owner.filter(|_| is_enabled)
@@ -103,7 +104,7 @@ impl<'r> TokenOwner<'r> {
     pub(super) fn ends_s(self) -> u64 {
         let end_ms = match self {
             Self::User(user) => user.expires_at,
-            Self::Account { .. } => None,
+            Self::Account { account, .. } => account.restrictions.expires_at,
         };
         end_ms.map_or(u64::MAX, |end_ms| u64::try_from(end_ms / 1000).unwrap_or(0))
     }
@@ -185,7 +186,7 @@ pub struct Principal {
     pub(super) login: Option<Uuid>,
     /// Time of the login, in Unix seconds.
     pub(super) login_s: u64,
-    /// Time at which the API user expires, in Unix seconds.
+    /// Time at which the API user or account expires, in Unix seconds.
     pub(super) owner_ends_s: u64,
     pub(super) expires_s: u64,
     /// Version of the registry in which it was verified; 0 if that is unknown.
@@ -218,11 +219,13 @@ impl Principal {
         scopes.iter().try_for_each(|scope| self.require(scope))
     }
 
-    /// Returns the time at which the API user expires, in Unix milliseconds; `None` if it never does.
+    /// Returns the time at which the API user or account expires, in Unix milliseconds, if ever.
     #[must_use]
     pub fn owner_ends_ms(&self, registry: &Registry) -> Option<i64> {
-        let user = registry.user(self.association, &self.access_key);
-        user.filter(|_| self.account.is_none())?.expires_at
+        match self.account {
+            None => registry.user(self.association, &self.access_key)?.expires_at,
+            Some(id) => registry.account(self.association, id)?.restrictions.expires_at,
+        }
     }
 
     /// Checks that the person has just logged in, so that an unattended browser cannot change the account.
@@ -305,7 +308,7 @@ impl Principal {
         self.verified_version
     }
 
-    /// Returns true if the API user has expired, which changes no registry.
+    /// Returns true if the API user or account has expired, which changes no registry.
     #[must_use]
     pub fn has_owner_ended(&self) -> bool {
         self.owner_ends_s != u64::MAX && self.owner_ends_s <= clock::now_s()

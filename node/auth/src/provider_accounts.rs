@@ -7,11 +7,12 @@ use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_common::registry::{
     Access, Account, AccountChange, AccountLogins, Author, FoundAccount, Limits, LoginChange, NewAccount,
-    ProviderIdentity, Registry, RegistryCommand, Resource, Scopes,
+    ProviderIdentity, Registry, RegistryCommand, Resource, Restrictions, Scopes,
 };
+use filegrid_tree::Protocol;
 use serde::Deserialize;
 
-use super::account::is_allowed;
+use super::account::{check_protocol, is_allowed};
 use super::{AccountPrincipal, RegistryWriter, is_inside};
 
 const HOUR_MS: i64 = 3_600_000;
@@ -83,13 +84,11 @@ impl SignedOnPerson<'_> {
         found.cloned()
     }
 
-    /// Returns true if a directory is the root of a provider's account with another name.
+    /// Returns true if a directory is the root of an account with another name.
     fn is_root_taken(&self, registry: &Registry, name: &str, chroot: &str) -> bool {
         let state = registry.association_state(self.provider.association);
         let mut accounts = state.into_iter().flat_map(|state| state.accounts());
-        accounts.any(|account| {
-            account.logins.identity.is_some() && account.chroot == chroot && account.username != name
-        })
+        accounts.any(|account| account.chroot == chroot && account.username != name)
     }
 
     fn new_account(&self, rights: PersonRights, now_ms: i64) -> RegistryCommand {
@@ -111,6 +110,7 @@ impl SignedOnPerson<'_> {
             create_parents: false,
             allow_sha1: false,
             convert_ascii: false,
+            restrictions: Restrictions::default(),
             created_at: Some(now_ms),
             created_by: Some(self.provider.created_by.clone()),
             limits: Limits::default(),
@@ -227,9 +227,10 @@ impl RegistryWriter {
             association: Arc::clone(state.association()),
             account,
         });
-        let found = found.filter(|found| found.is_enabled() && is_allowed(found, person.address));
+        let found = found.filter(|found| found.is_active(now_ms) && is_allowed(found, person.address));
         let found =
             found.ok_or_else(|| refused("your account is disabled, or may not be used from this network"))?;
+        check_protocol(&found.account.restrictions, Protocol::Web)?;
         AccountPrincipal::of(&found, person.address)
     }
 }

@@ -8,7 +8,7 @@ use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_common::credentials::hash_key;
 use filegrid_common::registry::{Account, OneTimeCode, RegistryCommand, Totp};
-use filegrid_tree::AssociationId;
+use filegrid_tree::{AssociationId, Protocol};
 
 use super::{AccountPrincipal, Login, RegistryWriter, SecretBox};
 use crate::limits::RECOVERY_CODES_COUNT;
@@ -84,7 +84,7 @@ impl Login {
         (password, code): (String, Option<&str>),
         peer: IpAddr,
     ) -> Result<AccountPrincipal, Error> {
-        let (found, principal) = self.first_factor(login, password, peer).await?;
+        let (found, principal) = self.first_factor(login, password, peer, Protocol::Api).await?;
         let (association, id) = (principal.association, principal.id);
         let Some(totp) = found
             .account

@@ -12,9 +12,10 @@ use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use filegrid_base::error::Error;
 use filegrid_common::credentials::{self, new_user};
 use filegrid_common::registry::{
-    AccountChange, Edit, Limits, NewAccount, Outcome, Registry, RegistryCommand, Row, RowChange, UserChange,
+    AccountChange, Edit, Limits, NewAccount, Outcome, Registry, RegistryCommand, Restrictions, Row,
+    RowChange, UserChange,
 };
-use filegrid_tree::AssociationId;
+use filegrid_tree::{AssociationId, Protocol};
 use futures::executor::block_on;
 use futures::future::BoxFuture;
 
@@ -57,6 +58,7 @@ fn new_account(username: &str, rsa_key: Option<&str>) -> NewAccount {
         create_parents: false,
         allow_sha1: false,
         convert_ascii: false,
+        restrictions: Restrictions::default(),
         created_at: None,
         created_by: None,
         limits: Limits::default(),
@@ -118,7 +120,7 @@ impl World {
     fn log_in(&self, login: &str, password: &str) -> Result<AccountPrincipal, Error> {
         block_on(
             self.login
-                .account(login, password.to_owned(), [127, 0, 0, 1].into()),
+                .account(login, password.to_owned(), [127, 0, 0, 1].into(), Protocol::Ftp),
         )
     }
 

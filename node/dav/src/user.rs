@@ -62,7 +62,9 @@ async fn log_in(
         let detail = "passwords are accepted over TLS only: use https://";
         return Err(Error::Forbidden(detail.to_owned()));
     }
-    let account = login.account(&name, password, exchange.client().ip()).await;
+    let account = login
+        .account(&name, password, exchange.client().ip(), Protocol::WebDav)
+        .await;
     // The node that relays a request has reported its login.
     if !exchange.is_relayed() {
         let attempt = exchange.login_attempt(LoginName::Account(&name), LoginMethod::Basic, Protocol::WebDav);

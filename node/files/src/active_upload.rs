@@ -80,6 +80,7 @@ impl UserFiles {
         if let Some(path) = &new.path {
             self.check_inside(path)?;
             self.check_not_root(path)?;
+            self.check_name(path)?;
         }
         let link = self.grant().link().cloned();
         let info = UploadInfo {
@@ -411,6 +412,10 @@ impl ActiveUpload {
             delegation.set_due();
         }
         self.files.require(Scope::FileCreate)?;
+        if matches!(op, UploadOp::Publish { .. }) {
+            // The URL of an upload outlasts a change of its account.
+            self.files.check_name(&TreePath::from_walk(&self.info.path))?;
+        }
         let mut source = self.files.source();
         let lent_bytes = if matches!(op, UploadOp::Store { .. }) {
             self.lent_bytes

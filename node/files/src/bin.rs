@@ -100,6 +100,10 @@ impl UserBin<'_> {
     /// Those of [`UserBin::old_path`] and [`UserFiles::change`].
     pub async fn restore(&self, id: String, to: Option<TreePath>) -> Result<ChangeId, Error> {
         self.old_path(&id)?;
+        let entry = self.files.store().find_in_bin(self.files.association(), &id)?;
+        if let (Some(to), Some(Row::File(_))) = (&to, entry.map(|entry| entry.row)) {
+            self.files.check_name(to)?;
+        }
         self.files.end_shares_in_bin(&id).await?;
         self.commit(Command::Restore { id, to }).await
     }

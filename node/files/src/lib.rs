@@ -16,7 +16,8 @@
 //! | `send_file`, `read_ahead`, `prepared`, `zip` | downloads; several files in one |
 //! | `file_hash` | hashes of whole files |
 //! | `locks`, `placeholders`, `equivalent_names` | state and names that mounted directories need |
-//! | `current_dir`, `name_pattern`, `list_format`, `error_paths`, `kept_paths` | paths and their texts |
+//! | `current_dir`, `list_format`, `error_paths`, `kept_paths` | paths and their texts |
+//! | `name_pattern`, `temporary_names` | patterns of names; names of unfinished files |
 
 mod active_upload;
 mod bin;
@@ -46,6 +47,7 @@ mod receive_file;
 mod reservations;
 mod send_file;
 mod senders;
+mod temporary_names;
 mod unconfirmed_upload;
 mod unfinished_uploads;
 mod upload_appender;

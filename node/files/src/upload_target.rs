@@ -180,6 +180,7 @@ impl UploadTarget {
         mtime: Option<i64>,
     ) -> Result<(), CommitError> {
         self.files.require(Scope::FileCreate)?;
+        self.files.check_name(&self.path)?;
         let is_of_others = |version: u64| !self.files.is_recent_upload(&self.path, version);
         if self.files.is_write_only() && upload.base.is_some_and(is_of_others) {
             return Err(CommitError::Tree(TreeError::Exists(self.path.to_string())));

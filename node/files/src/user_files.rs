@@ -159,12 +159,14 @@ impl UserFiles {
     ///
     /// # Errors
     ///
-    /// [`Error::Forbidden`] for a read-only account. Otherwise if `path` is a directory or the root, if its parent
-    /// directory does not exist, or if a write-only account would replace a file that is not its to change.
+    /// [`Error::Forbidden`] for a read-only account, or a name that the account may not use. Otherwise if `path` is
+    /// a directory or the root, if its parent directory does not exist, or if a write-only account would replace a file
+    /// that is not its to change.
     pub fn check_target(&self, path: &TreePath) -> Result<Option<u64>, Error> {
         self.require(Scope::FileCreate)?;
         self.check_inside(path)?;
         self.check_not_root(path)?;
+        self.check_name(path)?;
         let view = self.store().view();
         match lookup(view.as_ref(), self.association(), path)? {
             Some(Row::File(row)) if self.is_write_only() && !self.may_replace(path, &row) => {
@@ -263,6 +265,9 @@ impl UserFiles {
     ) -> Result<ChangeId, CommitError> {
         if let Some(delegation) = self.grant().delegation() {
             delegation.set_due();
+        }
+        if let Some(rules) = self.name_rules() {
+            Box::pin(self.check_names(&rules, &command, &mut source.conditions)).await?;
         }
         let created = self.authorize(&mut command, &mut source.conditions)?;
         for condition in &source.conditions {

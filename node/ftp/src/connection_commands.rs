@@ -21,7 +21,11 @@ impl Session {
     pub(super) async fn pass(&mut self, password: String) -> CommandResult {
         let name = self.state.pending_username().unwrap_or_default().to_owned();
         self.attempted_user = Some(name.clone());
-        let answer = self.ftp.login.account(&name, password, self.ends.peer).await;
+        let answer = self
+            .ftp
+            .login
+            .account(&name, password, self.ends.peer, self.protocol())
+            .await;
         let attempt = LoginAttempt {
             name: LoginName::Account(&name),
             method: LoginMethod::Password,
@@ -70,6 +74,7 @@ impl Session {
             return CommandResult::Replied;
         }
         self.state.set_logged_in(account.may_write);
+        self.state.account_needs_tls = !account.restrictions.allows(filegrid_tree::Protocol::Ftp);
         self.handle.belongs_to(Some(account.clone()));
         if self.relay.is_none() {
             self.handle.list(&self.log, self.protocol().into());

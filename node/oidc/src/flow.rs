@@ -110,8 +110,9 @@ impl ProviderClient {
         ]);
         let endpoint = &discovery.authorization_endpoint;
         let separator = if endpoint.contains('?') { '&' } else { '?' };
-        let max_age = if is_fresh { "&max_age=0" } else { "" };
-        Ok((format!("{endpoint}{separator}{query}{max_age}"), login))
+        // authentik takes `max_age=0` for no limit.
+        let again = if is_fresh { "&max_age=0&prompt=login" } else { "" };
+        Ok((format!("{endpoint}{separator}{query}{again}"), login))
     }
 
     /// Exchanges the code with which the browser has returned, and returns the person.

@@ -132,7 +132,9 @@ impl Connections {
             lock(&self.all).retain(|live| {
                 let Some(live) = live.upgrade() else { return false };
                 let account = live.account();
-                let has_changed = changed && account.is_some_and(|account| !account.is_current(&registry));
+                let has_changed = account.is_some_and(|account| {
+                    account.has_expired() || (changed && !account.is_current(&registry))
+                });
                 if has_changed || live.flow.listed().is_some_and(OpenSession::must_end) {
                     live.flow.cut();
                 }

@@ -64,7 +64,7 @@ fn of_webhook(row: &Webhook) -> Shown {
 fn of_account(row: &Account) -> Shown {
     let keys = row.rsa_key.iter().flat_map(|keys| keys.lines());
     let keys = keys.filter_map(|line| SshKey::parse_line(line).ok());
-    let logins = &row.logins;
+    let (logins, restrictions) = (&row.logins, &row.restrictions);
     let passwords: Vec<_> = logins
         .app_passwords
         .iter()
@@ -85,6 +85,11 @@ fn of_account(row: &Account) -> Shown {
         "createParents": row.create_parents.then_some(true),
         "allowSha1": row.allow_sha1.then_some(true),
         "convertAscii": row.convert_ascii.then_some(true),
+        "expiresAt": restrictions.expires_at,
+        "protocols": Some(&restrictions.protocols).filter(|all| !all.is_empty()),
+        "allowedNames": Some(&restrictions.allowed_names).filter(|all| !all.is_empty()),
+        "deniedNames": Some(&restrictions.denied_names).filter(|all| !all.is_empty()),
+        "requireKeyAndPassword": restrictions.require_key_and_password.then_some(true),
         "appPasswords": Some(passwords).filter(|names| !names.is_empty()),
         "provider": logins.identity.as_ref().map(|person| person.provider),
         "confirmedAt": logins.identity.as_ref().map(|person| person.confirmed_at),

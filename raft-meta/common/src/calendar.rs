@@ -71,6 +71,12 @@ pub fn rfc3339(time_ms: i64) -> String {
     text
 }
 
+/// Parses a time as in RFC 3339, with any offset, into Unix milliseconds.
+#[must_use]
+pub fn parse_rfc3339(text: &str) -> Option<i64> {
+    text.parse().ok().map(Timestamp::as_millisecond)
+}
+
 /// Formats Unix microseconds as in RFC 3339, without an allocation: `2026-12-17T14:00:00.123456Z`.
 #[must_use]
 #[inline]

@@ -46,6 +46,10 @@ pub(crate) const CORS_ORIGIN_MAX_BYTES: usize = 280;
 pub(crate) const CUSTOMER_LIMIT_MAX: u64 = (1 << 53) - 1;
 /// Networks from which the clients of an association or account may connect, which are in memory too.
 pub(crate) const ALLOWED_NETWORKS_MAX_COUNT: usize = 64;
+/// Patterns in `AllowedNames` or `DeniedNames`, which each change of the account's files compiles.
+pub(crate) const NAME_PATTERNS_MAX_COUNT: usize = 64;
+/// Length of such a pattern. In lower case it is still no longer than a name can be.
+pub(crate) const NAME_PATTERN_MAX_BYTES: usize = 128;
 /// Days for which the bin of an association keeps deleted files, unless it has another number.
 pub const BIN_DAYS_DEFAULT: u32 = 7;
 /// Maximum number of these days: ten years.

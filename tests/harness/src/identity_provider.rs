@@ -52,8 +52,8 @@ pub struct BegunLogin {
     pub cookie: String,
     /// `state` of the request.
     pub state: String,
-    /// True if the request has `max_age`.
-    pub has_max_age: bool,
+    /// True if the request has `max_age=0` and `prompt=login`.
+    pub asks_again: bool,
     nonce: String,
 }
 
@@ -71,7 +71,7 @@ impl BegunLogin {
         Self {
             listener,
             callback: format!("{}/callback", target.split('?').next().unwrap()),
-            has_max_age: query.contains("&max_age="),
+            asks_again: query.contains("&max_age=0") && query.contains("&prompt=login"),
             cookie: cookie_of(&response).to_owned(),
             state: parameter(query, "state").to_owned(),
             nonce: parameter(query, "nonce").to_owned(),

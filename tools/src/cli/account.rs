@@ -7,7 +7,7 @@ use filegrid_common::registry::Access;
 
 use super::limits::LimitArgs;
 use super::{AssociationArg, AssociationOrKey};
-use crate::account::{AccountValues, ClientOptions, access, read_keys, read_password};
+use crate::account::{AccountValues, ClientOptions, RestrictionOptions, access, read_keys, read_password};
 use crate::admin_client::AdminClient;
 use crate::output::CommandOutput;
 
@@ -30,6 +30,8 @@ pub(super) enum Account {
         description: Option<String>,
         #[command(flatten)]
         limits: LimitArgs,
+        #[command(flatten)]
+        restrictions: RestrictionOptions,
         #[command(flatten)]
         client_options: ClientOptions,
         #[command(flatten)]
@@ -64,6 +66,8 @@ pub(super) enum Account {
         description: Option<String>,
         #[command(flatten)]
         limits: LimitArgs,
+        #[command(flatten)]
+        restrictions: RestrictionOptions,
         #[command(flatten)]
         client_options: ClientOptions,
         #[command(flatten)]
@@ -126,6 +130,7 @@ impl Account {
                 credentials,
                 description,
                 limits,
+                restrictions,
                 client_options,
                 association,
             } => {
@@ -135,6 +140,7 @@ impl Account {
                     chroot: root.clone().or_else(|| Some(format!("/{name}"))),
                     description: description.clone(),
                     limits: limits.change(),
+                    restrictions: restrictions.clone(),
                     client_options: *client_options,
                     ..credentials.read()?
                 };
@@ -151,6 +157,7 @@ impl Account {
                 new_password,
                 description,
                 limits,
+                restrictions,
                 client_options,
                 association,
             } => {
@@ -160,6 +167,7 @@ impl Account {
                     chroot: root.clone(),
                     description: description.clone(),
                     limits: limits.change(),
+                    restrictions: restrictions.clone(),
                     client_options: *client_options,
                     ..credentials.read()?
                 };

@@ -4,10 +4,12 @@
 //! that are harmless. Any other setting is a restriction: the account is created disabled, with a note that names it.
 
 mod directives;
+mod equivalents;
 pub mod files;
 mod passwd;
 mod rights;
 mod sftpgo;
+mod sftpgo_filters;
 mod vsftpd;
 mod vsftpd_conf;
 
@@ -16,15 +18,17 @@ use std::fmt::Write as _;
 use std::io::ErrorKind;
 use std::path::{Component, Path};
 
+use filegrid_common::clock::now_ms;
 use filegrid_common::limits::ACCOUNT_KEYS_MAX_COUNT;
 use filegrid_common::registry::{
-    Access, AccountLogins, Limits, LimitsChange, NewAccount, Registry, RegistryCommand,
+    Access, AccountLogins, Limits, LimitsChange, NewAccount, Registry, RegistryCommand, Restrictions,
 };
 use filegrid_common::{imported_hash, public_keys, text_file};
 use filegrid_tree::AssociationId;
 use serde::Serialize;
 use serde_json::{Value, json};
 
+pub use self::equivalents::Equivalent;
 pub use self::passwd::{read_proftpd, read_system_users};
 use self::rights::access_name;
 pub use self::sftpgo::read_sftpgo;
@@ -35,6 +39,9 @@ use crate::output::CommandOutput;
 
 /// Hash that stands for a password in plain text while the rules are checked.
 const SOME_HASH: &str = "$argon2id$";
+
+/// Beginning of the year 9999, the last one that RFC 3339 can express.
+const LAST_EXPIRY_MS: i64 = 253_370_764_800_000;
 
 /// Account of another server.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -57,6 +64,8 @@ pub struct OldAccount {
     pub limits: LimitsChange,
     /// True if FTP transfers in `TYPE A` convert line ends.
     pub convert_ascii: bool,
+    /// Restrictions that it keeps, each with its name for `--waive`.
+    pub equivalents: Vec<(&'static str, Equivalent)>,
     /// Restrictions that have no equivalent here: their names for `--waive`, and their explanations.
     pub restrictions: BTreeMap<String, String>,
     /// Other differences.
@@ -159,6 +168,7 @@ impl OldAccount {
             is_enabled: true,
             limits: LimitsChange::default(),
             convert_ascii: false,
+            equivalents: Vec::new(),
             restrictions: BTreeMap::new(),
             notes: Vec::new(),
             refusal: None,
@@ -178,21 +188,29 @@ impl OldAccount {
             .or_insert_with(|| explanation.to_owned());
     }
 
-    /// Records that the account has a date of expiry.
-    fn expire(&mut self, has_expired: bool) {
-        if has_expired {
+    /// Records the time at which the account expires, in Unix milliseconds.
+    fn expire(&mut self, time_ms: i64) {
+        if time_ms <= now_ms() {
             self.disable("it has expired");
         } else {
-            self.restrict("expiry", "it would not expire here");
+            self.equivalents
+                .push(("expiry", Equivalent::Expiry(time_ms.min(LAST_EXPIRY_MS))));
         }
     }
 
     /// Disables the account for each restriction that is not waived, and returns their names.
     fn enforce(&mut self, waived: &[String]) -> Vec<String> {
+        let is_waived = |name: &str| waived.iter().any(|waived| waived.eq_ignore_ascii_case(name));
+        let dropped = self.equivalents.extract_if(.., |(name, _)| is_waived(name));
+        let dropped: BTreeSet<_> = dropped.map(|(name, _)| name).collect();
+        let dropped = dropped
+            .into_iter()
+            .filter(|name| !self.restrictions.contains_key(*name));
+        self.notes.extend(dropped.map(|name| format!("waived: {name}")));
         let mut enforced = Vec::new();
         for (name, explanation) in std::mem::take(&mut self.restrictions) {
             let shown = name.escape_debug();
-            if waived.iter().any(|waived| waived.eq_ignore_ascii_case(&name)) {
+            if is_waived(&name) {
                 self.notes.push(format!("waived: {shown}: {explanation}"));
             } else {
                 self.disable(&format!("{shown}: {explanation}"));
@@ -209,6 +227,13 @@ impl OldAccount {
             .retain(|note| is_enabled_here && note.starts_with("disabled: "));
         for note in &mut self.notes {
             *note = format!("it is enabled here, but would be {note}");
+        }
+        let wanted = equivalents::combine(self.equivalents.iter().map(|(_, equivalent)| equivalent));
+        let wanted = json!(wanted);
+        let fields = wanted.as_object().into_iter().flat_map(|fields| fields.keys());
+        for field in fields.filter(|field| is_enabled_here && stored[field].is_null()) {
+            self.notes
+                .push(format!("it has no {field} here: see account update"));
         }
         let [access, chroot] =
             ["accessRights", "chroot"].map(|name| stored[name].as_str().unwrap_or_default());
@@ -240,6 +265,10 @@ impl OldAccount {
         {
             return Err("its name or home directory is not UTF-8".to_owned());
         }
+        let restrictions = equivalents::combine(self.equivalents.iter().map(|(_, equivalent)| equivalent));
+        if restrictions.is_none() {
+            self.disable("it could use no protocol");
+        }
         let keys = usable_keys(&self.keys, &mut self.notes);
         let mut account = AccountValues {
             username: Some(self.username.clone()),
@@ -249,6 +278,7 @@ impl OldAccount {
             description: Some(self.description.clone()),
             enabled: Some(self.is_enabled),
             limits: self.limits.clone(),
+            restrictions: restrictions.unwrap_or_default(),
             client_options: chosen,
             ..AccountValues::default()
         };
@@ -401,6 +431,7 @@ impl AccountRules {
                 create_parents: false,
                 allow_sha1: false,
                 convert_ascii: false,
+                restrictions: Restrictions::default(),
                 created_at: None,
                 created_by: None,
                 limits: Limits::default().with(&account.limits),

@@ -253,7 +253,7 @@ fn apply_aging(fields: &[&str], account: &mut OldAccount) {
     let days = |index: usize| fields.get(index)?.trim().parse::<u32>().ok().map(i64::from);
     let today = now_ms() / DAY_MS;
     if let Some(day) = days(6) {
-        account.expire(day <= today);
+        account.expire(day * DAY_MS);
     }
     let is_too_old = |changed: i64| changed == 0 || days(3).is_some_and(|max_age| changed + max_age < today);
     if account.password.is_some() && days(1).is_some_and(is_too_old) {

@@ -3,20 +3,20 @@
 use std::path::Path;
 
 use filegrid_common::calendar::DAY_MS;
-use filegrid_common::clock::now_ms;
 use filegrid_common::registry::{Access, Edit};
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::rights::FileRight;
+use super::sftpgo_filters::apply_filters;
 use super::{OldAccount, OldPassword, is_listed, read_text};
 
 /// Parts of a dump that restrict no user.
 const DUMP_HARMLESS: &str = "admins api_keys configs event_actions folders groups roles shares users version";
 /// Fields of users, of the settings of groups and of their filters that are evaluated here.
-const APPLIED: &str = "allowed_ip description download_bandwidth expiration_date expires_in filesystem filters groups \
-    home_dir max_sessions password permissions public_keys quota_files quota_size status upload_bandwidth username \
-    virtual_folders";
+const APPLIED: &str = "allowed_ip denied_login_methods denied_protocols description download_bandwidth expiration_date \
+    expires_in file_patterns filesystem filters groups home_dir max_sessions password permissions public_keys \
+    quota_files quota_size status upload_bandwidth username virtual_folders";
 /// Such fields that do not limit logins or access to files.
 const HARMLESS: &str = "additional_* allow_api_key_auth created_at default_shares_expiration disable_fs_checks email \
     external_auth_cache_time first_* gid has_password hooks id last_* oidc_custom_fields \
@@ -105,8 +105,10 @@ fn convert(user: &Value, dump: &Value) -> Result<OldAccount, serde_json::Error> 
     let days: i64 = settings.number("expires_in")?.unwrap_or(0);
     let by_group = (days > 0).then(|| known.created_at.saturating_add(days.saturating_mul(DAY_MS)));
     if let Some(time_ms) = settings.number::<i64>("expiration_date")?.or(by_group) {
-        account.expire(time_ms <= now_ms());
+        account.expire(time_ms);
     }
+    let filters: Vec<_> = settings.all().map(|of| &of["filters"]).collect();
+    apply_filters(&filters, &mut account);
     settings.note_storage(&mut account);
     let own = settings
         .all()
@@ -256,7 +258,7 @@ fn fields(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
         .filter(|(_, value)| !is_default(value))
 }
 
-fn items(value: &Value) -> impl Iterator<Item = &Value> {
+pub(super) fn items(value: &Value) -> impl Iterator<Item = &Value> {
     value.as_array().into_iter().flatten()
 }
 

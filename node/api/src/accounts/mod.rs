@@ -2,7 +2,9 @@
 //!
 //! An API user with a root sees and creates only accounts below it. No account so has more files than its creator.
 
+mod guards;
 pub(crate) mod request;
+mod restrictions;
 mod section;
 mod usage;
 
@@ -14,19 +16,22 @@ use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{Party, Slice};
 use filegrid_base::limits::PATH_MAX_BYTES;
 use filegrid_common::registry::{
-    Access, Account, AccountLogins, Edit, Limits, LoginChange, ObjectId, Registry, RegistryCommand, Scopes,
+    Access, Account, AccountChange, AccountLogins, Edit, Limits, LoginChange, ObjectId, Registry,
+    RegistryCommand, RestrictionsChange, Scopes,
 };
 use filegrid_http::exchange::Exchange;
 use filegrid_tree::{AssociationId, PathError, TreePath};
 use serde::Serialize;
 use uuid::Uuid;
 
-use self::request::{AccountRequest, missing_field};
+use self::guards::{Guards, sets_credentials};
+use self::request::{AccountRequest, create, missing_field};
 use crate::request::body;
 use crate::response::OK;
 use crate::response::json_array::JsonArray;
 use crate::{Api, require_all, root_prefix, sees_root, strip_root};
 
+pub(crate) use self::restrictions::RestrictionsJson;
 pub(crate) use self::section::AccountSection;
 
 /// Account in a response, without its password.
@@ -50,6 +55,8 @@ struct AccountJson<'a> {
     /// Only those that are set.
     #[serde(flatten)]
     limits: &'a Limits,
+    #[serde(flatten)]
+    restrictions: RestrictionsJson<'a>,
     #[serde(flatten)]
     logins: LoginsJson,
     #[serde(flatten)]
@@ -128,9 +135,9 @@ impl Api {
         }
         request.chroot = parse_chroot(&principal, request.chroot)?;
         let password_hash = request.hash_password(&self.registrar, association).await?;
-        let id = request
-            .create(&self.registrar, association, password_hash, exchange.author())
-            .await?;
+        let mut account = request.into_new(password_hash, &exchange.author())?;
+        Guards::of_caller(&self.registrar.current(), &principal)?.pass_on(&mut account)?;
+        let id = create(&self.registrar, association, account, exchange.author()).await?;
         let (account, prefix) = (self.visible_account(&principal, id)?, root_prefix(&principal));
         let created = AccountJson {
             description: None,
@@ -204,10 +211,14 @@ impl Api {
         request.chroot = parse_chroot(&principal, request.chroot)?;
         let association = account.association;
         let password_hash = request.hash_password(&self.registrar, association).await?;
+        let mut change = request.into_change(password_hash, &account.logins)?;
+        let guards = Guards::of_caller(&self.registrar.current(), &principal)?;
+        check_change((&principal, &guards), &account, &change)?;
+        guards.pin(&account, &mut change);
         let command = RegistryCommand::UpdateAccount {
             association,
             id,
-            change: request.into_change(password_hash, &account.logins)?,
+            change,
         };
         self.registrar.submit_by(exchange.author(), command).await?;
         self.json(exchange, 200, OK.to_vec()).await
@@ -264,10 +275,26 @@ fn check_rights(principal: &Principal, access: Access, scopes: Option<Scopes>) -
     principal.require_grantable(scopes.unwrap_or_default())
 }
 
+/// Checks that a change gives the caller neither the rights of the account, nor looser guards.
+fn check_change(
+    (caller, guards): (&Principal, &Guards),
+    account: &Account,
+    change: &AccountChange,
+) -> Result<(), Error> {
+    if sets_credentials(account, change) {
+        // Also those that the same change removes: its owner may get them back, and the password would stay.
+        check_rights(caller, account.access, Some(account.logins.scopes))?;
+        if caller.account == Some(account.id) {
+            caller.require_fresh_login()?;
+        }
+    }
+    guards.check_change(account, change)
+}
+
 /// Returns true if a change may give somebody access to files.
 ///
 /// That is any change but a new description or limit, disabling the account, or removing a password, a key or a
-/// right. Other networks and SHA-1 count, because they let somebody in who already has the password or a key.
+/// right. Other networks, restrictions and SHA-1 count: they may let somebody in who has the password or a key.
 fn opens_files(request: &AccountRequest, old: &AccountLogins) -> bool {
     let opens = |change: &LoginChange| match change {
         LoginChange::Scopes(scopes) => scopes.and(old.scopes) != *scopes,
@@ -282,6 +309,7 @@ fn opens_files(request: &AccountRequest, old: &AccountLogins) -> bool {
         || request.enabled == Some(true)
         || request.allow_sha1 == Some(true)
         || request.allowed_networks != Edit::Keep
+        || request.restrictions() != RestrictionsChange::default()
         || request.login_changes(old).iter().any(opens)
 }
 
@@ -299,6 +327,7 @@ fn describe<'a>(registry: &Registry, prefix: &str, account: &'a Account) -> Acco
             .map(str::to_owned),
         details: None,
         limits: &account.limits,
+        restrictions: (&account.restrictions).into(),
         logins: (&account.logins).into(),
         client_options: ClientOptionsJson::of(account),
     }

@@ -1,18 +1,21 @@
 //! Requests that create or change an account, at `/ftpaccounts` and `/admin`.
 
+use std::collections::BTreeSet;
+
 use filegrid_auth::RegistryWriter;
 use filegrid_auth::limits::PASSWORD_MAX_BYTES;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_common::public_keys;
 use filegrid_common::registry::{
-    Access, AccountChange, AccountLogins, Author, Edit, Limits, LimitsChange, LoginChange, NewAccount,
-    Outcome, RegistryCommand, Scopes,
+    Access, AccountChange, AccountLogins, AccountProtocol, Author, Edit, Limits, LimitsChange, LoginChange,
+    NewAccount, Outcome, RegistryCommand, Restrictions, RestrictionsChange, Scopes,
 };
 use filegrid_tree::AssociationId;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
+use super::restrictions::{protocols_edit, time_edit};
 use crate::request::body;
 
 /// Fields of a new or changed account. An absent field is `None`, or keeps its value.
@@ -56,6 +59,16 @@ pub(crate) struct AccountRequest {
     upload_bytes_per_second: Edit<u64>,
     #[serde(deserialize_with = "body::number_edit")]
     download_bytes_per_second: Edit<u64>,
+    #[serde(deserialize_with = "time_edit")]
+    expires_at: Edit<i64>,
+    #[serde(deserialize_with = "protocols_edit")]
+    protocols: Edit<BTreeSet<AccountProtocol>>,
+    #[serde(deserialize_with = "body::list_edit")]
+    allowed_names: Edit<Vec<String>>,
+    #[serde(deserialize_with = "body::list_edit")]
+    denied_names: Edit<Vec<String>>,
+    #[serde(deserialize_with = "body::flag")]
+    require_key_and_password: Option<bool>,
     pub(super) scopes: Option<Scopes>,
     #[serde(deserialize_with = "body::flag")]
     self_service: Option<bool>,
@@ -103,24 +116,8 @@ impl AccountRequest {
         Ok(password)
     }
 
-    /// Creates an account, and returns its ID.
-    pub(crate) async fn create(
-        self,
-        registrar: &RegistryWriter,
-        association: AssociationId,
-        password_hash: Edit,
-        author: Author,
-    ) -> Result<u64, Error> {
-        let account = self.into_new(password_hash, &author)?;
-        let command = RegistryCommand::CreateAccount { association, account };
-        match registrar.submit_by(author, command).await? {
-            Outcome::Account { id } => Ok(id),
-            _ => Err(Error::Internal("a new account has no id".to_owned())),
-        }
-    }
-
     /// Returns a new account, with defaults for the absent fields.
-    pub(super) fn into_new(self, password_hash: Edit, author: &Author) -> Result<NewAccount, Error> {
+    pub(crate) fn into_new(self, password_hash: Edit, author: &Author) -> Result<NewAccount, Error> {
         let logins = AccountLogins {
             scopes: self.scopes.unwrap_or_default(),
             self_service: self.self_service.unwrap_or(false),
@@ -143,6 +140,7 @@ impl AccountRequest {
             created_at: Some(clock::now_ms()),
             created_by: Some(author.name.clone()),
             limits: Limits::default().with(&change.limits),
+            restrictions: Restrictions::default().with(&change.restrictions),
             logins,
         })
     }
@@ -166,6 +164,16 @@ impl AccountRequest {
         changes.into_iter().flatten().collect()
     }
 
+    pub(super) fn restrictions(&self) -> RestrictionsChange {
+        RestrictionsChange {
+            expires_at: self.expires_at.clone(),
+            protocols: self.protocols.clone(),
+            allowed_names: self.allowed_names.clone(),
+            denied_names: self.denied_names.clone(),
+            require_key_and_password: self.require_key_and_password,
+        }
+    }
+
     /// Returns the new values of an existing account, which has the `old` logins.
     pub(crate) fn into_change(
         self,
@@ -174,6 +182,7 @@ impl AccountRequest {
     ) -> Result<AccountChange, Error> {
         Ok(AccountChange {
             logins: self.login_changes(old),
+            restrictions: self.restrictions(),
             username: self.username,
             access: self.access_rights,
             chroot: self.chroot,
@@ -194,6 +203,20 @@ impl AccountRequest {
                 download_bytes_per_second: self.download_bytes_per_second,
             },
         })
+    }
+}
+
+/// Creates an account, and returns its ID.
+pub(crate) async fn create(
+    registrar: &RegistryWriter,
+    association: AssociationId,
+    account: NewAccount,
+    author: Author,
+) -> Result<u64, Error> {
+    let command = RegistryCommand::CreateAccount { association, account };
+    match registrar.submit_by(author, command).await? {
+        Outcome::Account { id } => Ok(id),
+        _ => Err(Error::Internal("a new account has no id".to_owned())),
     }
 }
 

@@ -3,14 +3,14 @@
 use filegrid_auth::Scope;
 use filegrid_base::error::Error;
 use filegrid_common::registry::{
-    AccountChange, AccountLogins, Edit, LimitsChange, LoginChange, NewAccount, ObjectId, Registry,
-    RegistryCommand, Row,
+    AccountChange, AccountLogins, Edit, LoginChange, NewAccount, ObjectId, Registry, RegistryCommand, Row,
 };
 use futures::future::LocalBoxFuture;
 use serde_json::{Value, json};
 
+use super::guards::Guards;
 use super::request::AccountRequest;
-use super::{check_rights, parse_chroot};
+use super::{RestrictionsJson, check_change, check_rights, parse_chroot};
 use crate::configurations::section::{Draft, Section, SectionContext, WantedObject, foreign_row};
 use crate::request::json;
 use crate::resources::{Fields, write_fields};
@@ -70,6 +70,7 @@ impl Section for AccountSection {
             "publishUnconfirmed": account.publish_unconfirmed,
         }))?;
         fields.extend(write_fields(&account.limits)?);
+        fields.extend(write_fields(&RestrictionsJson::from(&account.restrictions))?);
         // Without defaults, which a tool that compares the response with its file would take for changes.
         let settings = AccountLogins {
             totp: None,
@@ -143,14 +144,23 @@ fn draft(context: &SectionContext<'_>, mut object: WantedObject<'_>) -> Result<D
         }
         other => other,
     };
-    let account = request.into_new(password_hash.clone(), &context.exchange.author())?;
+    let mut account = request.into_new(password_hash.clone(), &context.exchange.author())?;
+    let guards = Guards::of_caller(&context.api.registrar.current(), principal)?;
     let command = match object.old {
-        None => RegistryCommand::CreateAccount { association, account },
-        Some(Row::Account(old)) => RegistryCommand::UpdateAccount {
-            association,
-            id: old.id,
-            change: replacement(account, password_hash),
-        },
+        None => {
+            guards.pass_on(&mut account)?;
+            RegistryCommand::CreateAccount { association, account }
+        }
+        Some(Row::Account(old)) => {
+            guards.keep_inherited(old, &mut account);
+            let change = replacement(account, password_hash);
+            check_change((principal, &guards), old, &change)?;
+            RegistryCommand::UpdateAccount {
+                association,
+                id: old.id,
+                change,
+            }
+        }
         Some(_) => return Err(foreign_row()),
     };
     Ok(Draft {
@@ -162,10 +172,6 @@ fn draft(context: &SectionContext<'_>, mut object: WantedObject<'_>) -> Result<D
 
 /// Returns the change that gives an account all values of a new one.
 fn replacement(account: NewAccount, password_hash: Edit) -> AccountChange {
-    fn edit<T>(value: Option<T>) -> Edit<T> {
-        value.map_or(Edit::Clear, Edit::Set)
-    }
-    let limits = account.limits;
     AccountChange {
         username: Some(account.username),
         access: Some(account.access),
@@ -176,20 +182,14 @@ fn replacement(account: NewAccount, password_hash: Edit) -> AccountChange {
             LoginChange::SelfService(account.logins.self_service),
             LoginChange::RequireTotp(account.logins.require_totp),
         ],
-        rsa_key: edit(account.rsa_key),
+        restrictions: account.restrictions.into(),
+        rsa_key: account.rsa_key.map_or(Edit::Clear, Edit::Set),
         description: Some(account.description),
         enabled: Some(account.enabled),
         publish_unconfirmed: Some(account.publish_unconfirmed),
         create_parents: Some(account.create_parents),
         allow_sha1: Some(account.allow_sha1),
         convert_ascii: Some(account.convert_ascii),
-        limits: LimitsChange {
-            max_bytes: edit(limits.max_bytes),
-            max_files: edit(limits.max_files),
-            max_sessions: edit(limits.max_sessions),
-            allowed_networks: Edit::Set(limits.allowed_networks),
-            upload_bytes_per_second: edit(limits.upload_bytes_per_second),
-            download_bytes_per_second: edit(limits.download_bytes_per_second),
-        },
+        limits: account.limits.into(),
     }
 }

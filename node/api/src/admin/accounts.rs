@@ -13,8 +13,8 @@ use serde::Serialize;
 
 use super::usage::{LimitsJson, UsageJson};
 use super::{Admin, association_key, find_association};
-use crate::accounts::request::AccountRequest;
-use crate::accounts::{ClientOptionsJson, LoginsJson};
+use crate::accounts::request::{AccountRequest, create};
+use crate::accounts::{ClientOptionsJson, LoginsJson, RestrictionsJson};
 use crate::connection::ConnectionJson;
 use crate::limits::ACCOUNTS_PAGE_COUNT;
 use crate::request::pages::PageRequest;
@@ -44,6 +44,8 @@ struct AccountJson<'a> {
     /// Name of its configuration.
     #[serde(skip_serializing_if = "Option::is_none")]
     managed_by: Option<String>,
+    #[serde(flatten)]
+    restrictions: RestrictionsJson<'a>,
     #[serde(flatten)]
     logins: LoginsJson,
     #[serde(flatten)]
@@ -148,9 +150,8 @@ impl Admin {
                 return Err(Error::BadRequest(detail.to_owned()));
             }
         };
-        let id = request
-            .create(&self.registrar, association, password_hash, exchange.author())
-            .await?;
+        let account = request.into_new(password_hash, &exchange.author())?;
+        let id = create(&self.registrar, association, account, exchange.author()).await?;
         self.reply_account(exchange, 201, association, id).await
     }
 
@@ -231,6 +232,7 @@ fn describe<'a>(registry: &Registry, account: &'a Account) -> AccountJson<'a> {
         description: &account.description,
         enabled: account.enabled,
         limits: (&account.limits).into(),
+        restrictions: (&account.restrictions).into(),
         logins: (&account.logins).into(),
         client_options: ClientOptionsJson::of(account),
         usage: None,

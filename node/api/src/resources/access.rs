@@ -275,7 +275,7 @@ impl<'a> ResourceAccess<'a> {
             None => missing_right(&registry, old.association, &old.created_by, &old.root, scopes).is_some(),
             Some(id) => registry
                 .account(old.association, id)
-                .is_none_or(|account| !account.enabled),
+                .is_none_or(|account| !account.is_active(filegrid_base::clock::now_ms())),
         };
         if S::HAS_SUCCESSORS {
             return Ok(!is_same || (is_enabled && lacks(&needed_scopes(&after))));

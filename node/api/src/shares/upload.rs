@@ -41,6 +41,7 @@ impl Api {
             if exchange.head().framing() == Framing::None {
                 return Err(Error::LengthRequired);
             }
+            files.check_name(&path)?;
             let room = files.room_for_any()?;
             let (batch, content) = receive_body(exchange, room).await?;
             return self

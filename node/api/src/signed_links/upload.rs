@@ -24,6 +24,7 @@ impl Api {
         let path = name
             .map(|name| files.path(&TreePath::from_walk(name)))
             .transpose()?;
+        path.iter().try_for_each(|path| files.check_name(path))?;
         // Refuses a path that exists before the file arrives.
         if let Some(path) = &path
             && !files.is_free(path)?

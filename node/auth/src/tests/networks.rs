@@ -8,7 +8,11 @@ const OFFICE: [u8; 4] = [10, 0, 0, 1];
 const HOTEL: [u8; 4] = [192, 0, 2, 1];
 
 fn log_in(world: &World, password: &str, client: [u8; 4]) -> Result<AccountPrincipal, Error> {
-    block_on(world.login.account("joe", password.to_owned(), client.into()))
+    block_on(
+        world
+            .login
+            .account("joe", password.to_owned(), client.into(), Protocol::Ftp),
+    )
 }
 
 fn networks(networks: &[&str]) -> LimitsChange {

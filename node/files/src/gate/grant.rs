@@ -91,7 +91,8 @@ impl Grant {
         match self {
             Self::Login(principal) => principal.has_owner_ended(),
             Self::Delegated(delegation) => delegation.is_due(),
-            Self::Session(_) | Self::Operator(_) => false,
+            Self::Session(account) => account.has_expired(),
+            Self::Operator(_) => false,
         }
     }
 

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `grant` | kinds of credentials, and the check that one is still valid |
 //! | `rights` | root and scopes |
+//! | `restrictions` | protocols of an account, and the names that it may give files |
 //! | `write_only` | entries that write-only accounts see, and the changes that they may make |
 //! | `resources`, `buffers` | memory, time of the shard and bandwidth |
 //! | `presence` | requests and sessions for which a move waits |
@@ -19,6 +20,7 @@ mod grant;
 mod operator;
 mod presence;
 mod resources;
+mod restrictions;
 mod rights;
 mod write_only;
 
@@ -178,8 +180,9 @@ impl Gate {
     ///
     /// # Errors
     ///
-    /// [`Error::Forbidden`] if the user may not connect from the address of the client, [`Error::TooManyRequests`] if
-    /// it has too many sessions, [`Error::Unavailable`] if another replica may have newer files.
+    /// [`Error::Forbidden`] if the user may not use the address or the protocol of the client,
+    /// [`Error::TooManyRequests`] if it has too many sessions, [`Error::Unavailable`] if another replica may have
+    /// newer files.
     pub async fn enter(
         &self,
         grant: Grant,
@@ -203,6 +206,7 @@ impl Gate {
         direction: Option<Direction>,
         is_counted: bool,
     ) -> Result<UserFiles, Error> {
+        self.check_protocol(&grant, client.protocol)?;
         let presence = self.note_presence(&grant).await?;
         // The commit of an upload reaches all backups anyway.
         if direction != Some(Direction::Upload) {

@@ -14,17 +14,8 @@ use filegrid_tree::{
 
 use super::{Client, UserFiles};
 use crate::senders::{Uploader, delivers_in_steps};
+use crate::temporary_names::final_names;
 use crate::{CommitError, Senders};
-
-/// Endings of the names under which clients upload a file before they rename it.
-const TEMPORARY_ENDINGS: [&str; 6] = [
-    ".partial",
-    ".filepart",
-    ".part",
-    ".tmp",
-    ".writing",
-    ".crdownload",
-];
 
 /// Effect of a command of a write-only account on the entries that the account sees.
 pub(crate) enum OwnChange {
@@ -51,9 +42,7 @@ pub(super) fn session_uploads(
 }
 
 fn has_temporary_name(path: &TreePath) -> bool {
-    let name = path.name().unwrap_or_default();
-    // lftp uses this beginning.
-    name.starts_with(".in.") || TEMPORARY_ENDINGS.iter().any(|ending| name.ends_with(ending))
+    final_names(path.name().unwrap_or_default()).next().is_some()
 }
 
 fn not_own() -> Error {

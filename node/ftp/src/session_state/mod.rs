@@ -60,6 +60,8 @@ pub struct SessionState {
     renamed: Option<TreePath>,
     /// True for TYPE A, with which each login begins (RFC 959 §3.1.1.1).
     pub is_ascii: bool,
+    /// True if the account may use FTPS but not FTP, so that its data connections need TLS too.
+    pub(crate) account_needs_tls: bool,
     /// Facts that MLSD and MLST return.
     pub facts: Facts,
     /// Algorithm of HASH.
@@ -104,6 +106,7 @@ impl SessionState {
             announced: None,
             renamed: None,
             is_ascii: true,
+            account_needs_tls: false,
             facts: Facts::default(),
             hash_algorithm: HashAlgorithm::Sha256,
             current: CurrentDir::default(),
@@ -182,7 +185,8 @@ impl SessionState {
     /// Returns the refusal of a transfer that would need TLS and does not use it.
     #[must_use]
     pub(crate) fn check_data_protection(&self, command: &FtpCommand) -> Option<FtpReply> {
-        let in_the_clear = self.policy.tls == TlsPolicy::Required && !self.protected;
+        let in_the_clear =
+            (self.policy.tls == TlsPolicy::Required || self.account_needs_tls) && !self.protected;
         (in_the_clear && command.transfer_verb().is_some()).then(|| {
             FtpReply::new(
                 521,

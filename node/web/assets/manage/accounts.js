@@ -6,7 +6,7 @@ import { FieldError, showValues } from "/web/form_dialog.js";
 import { formatSize, visibleName } from "/web/format.js";
 import { twoLines } from "/web/table.js";
 import { showToast } from "/web/toasts.js";
-import { DESCRIPTION, LIMITS } from "./common_settings.js";
+import { DESCRIPTION, LIMITS, expiryStateOf } from "./common_settings.js";
 import { wordsOf } from "./resource_words.js";
 import { accountScopesSetting } from "./scopes.js";
 import { code, confirm } from "./view_parts.js";
@@ -68,6 +68,23 @@ const say = wordsOf("accounts", {
     "The person sets up an authenticator app at the next login in the browser.",
     "Die Person richtet bei der nächsten Anmeldung im Browser eine Authenticator-App ein.",
   ],
+  requireKeyAndPassword: ["SSH needs both a key and the password", "SSH verlangt Schlüssel und Passwort"],
+  restrictionsFold: ["End date, protocols and file names", "Enddatum, Protokolle und Dateinamen"],
+  expiresAt: ["Valid until", "Gültig bis"],
+  expiresAtHint: ["Empty for no end.", "Leer für unbegrenzt."],
+  protocols: ["Only these protocols (none for all)", "Nur diese Protokolle (keines für alle)"],
+  protocols_ftp: ["FTP without encryption", "FTP ohne Verschlüsselung"],
+  protocols_ftps: ["FTPS", "FTPS"],
+  protocols_sftp: ["SFTP and SCP", "SFTP und SCP"],
+  protocols_webdav: ["WebDAV", "WebDAV"],
+  protocols_http: ["Browser and REST", "Browser und REST"],
+  allowedNames: ["Only these file names", "Nur diese Dateinamen"],
+  allowedNamesHint: ["One pattern a line, such as *.csv.", "Ein Muster pro Zeile, etwa *.csv."],
+  deniedNames: ["Never these file names", "Nie diese Dateinamen"],
+  namesFault: [
+    "Enter up to 64 patterns such as *.csv, without a folder.",
+    "Geben Sie bis zu 64 Muster wie *.csv ein, ohne Ordner.",
+  ],
   clientsFold: ["Devices and old programs", "Geräte und alte Programme"],
   createParents: ["Create missing folders for uploads", "Fehlende Ordner beim Hochladen anlegen"],
   createParentsHint: [
@@ -119,6 +136,15 @@ const say = wordsOf("accounts", {
 });
 
 const PASSWORD_MIN_LENGTH = 8;
+const PROTOCOLS = ["sftp", "ftps", "ftp", "webdav", "http"];
+
+/**
+ * Returns the time at which an account expires, in Unix milliseconds.
+ * @param {Item} account
+ */
+function endOf({ expiresAt }) {
+  return expiresAt ? Date.parse(expiresAt) : null;
+}
 
 /**
  * Shows what the holder of an account needs. The password is known only just after it was set.
@@ -176,6 +202,7 @@ export const ACCOUNTS = {
   say,
   nameOf: ({ username }) => username,
   noteOf: ({ description }) => description,
+  stateOf: (account) => expiryStateOf({ ...account, expiresAt: endOf(account) }),
   columns: () => [
     {
       label: say("chroot"),
@@ -209,6 +236,18 @@ export const ACCOUNTS = {
     account && { name: "removePassword", type: "flag", fold: "login", isShown: ({ rsaKey }) => rsaKey },
     { name: "selfService", type: "flag", fold: "login" },
     { name: "requireTotp", type: "flag", fold: "login" },
+    { name: "requireKeyAndPassword", type: "flag", fold: "login" },
+    {
+      name: "expiresAt",
+      type: "date",
+      fold: "restrictions",
+      isNarrow: true,
+      toForm: endOf,
+      toApi: (time) => time && new Date(time).toISOString(),
+    },
+    { name: "protocols", type: "flags", choices: PROTOCOLS, fold: "restrictions" },
+    { name: "allowedNames", type: "list", fault: "namesFault", fold: "restrictions" },
+    { name: "deniedNames", type: "list", fault: "namesFault", fold: "restrictions" },
     ...LIMITS,
     { name: "createParents", type: "flag", fold: "clients" },
     { name: "publishUnconfirmed", type: "flag", fold: "clients" },

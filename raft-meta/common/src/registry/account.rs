@@ -4,7 +4,7 @@ use filegrid_tree::AssociationId;
 use serde::{Deserialize, Serialize};
 
 use super::limits::is_default;
-use super::{AccountLogins, Limits, Scope, Scopes, SshKey};
+use super::{AccountLogins, Limits, Restrictions, Scope, Scopes, SshKey};
 
 /// Permission of an account on the files that it sees.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -96,6 +96,9 @@ pub struct Account {
     /// Limits of everything below its root, and of its own sessions.
     #[serde(default, skip_serializing_if = "is_default")]
     pub limits: Limits,
+    /// End date, protocols, names of files, and factors of SSH logins.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub restrictions: Restrictions,
     /// Scopes, second factor, app passwords and provider.
     #[serde(default, skip_serializing_if = "is_default")]
     pub logins: AccountLogins,
@@ -106,6 +109,12 @@ pub struct Account {
 }
 
 impl Account {
+    /// Returns true if the account is enabled, and has not expired at a time in Unix milliseconds.
+    #[must_use]
+    pub fn is_active(&self, now_ms: i64) -> bool {
+        self.enabled && !self.restrictions.has_expired(now_ms)
+    }
+
     /// Returns true if `blob` is the wire encoding (RFC 4253 §6.6) of one of the account's keys.
     #[must_use]
     pub fn accepts_key(&self, blob: &[u8]) -> bool {

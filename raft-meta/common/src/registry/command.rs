@@ -7,7 +7,7 @@ use uuid::Uuid;
 use super::limits::is_default;
 use super::{
     Access, AccountLogins, Limits, LimitsChange, LoginChange, MoveCommand, NamedOperator, Resource,
-    ResourceChange, Row, Scopes, SigningKey, Webhook, WebhookChange,
+    ResourceChange, Restrictions, RestrictionsChange, Row, Scopes, SigningKey, Webhook, WebhookChange,
 };
 use crate::cluster_version::Level;
 
@@ -442,6 +442,9 @@ pub struct NewAccount {
     /// See [`Account::limits`](super::Account::limits).
     #[serde(default, skip_serializing_if = "is_default")]
     pub limits: Limits,
+    /// See [`Account::restrictions`](super::Account::restrictions).
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub restrictions: Restrictions,
     /// See [`Account::logins`](super::Account::logins).
     #[serde(default, skip_serializing_if = "is_default")]
     pub logins: AccountLogins,
@@ -503,6 +506,9 @@ pub struct AccountChange {
     /// New limits.
     #[serde(default, skip_serializing_if = "is_default")]
     pub limits: LimitsChange,
+    /// New restrictions.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub restrictions: RestrictionsChange,
     /// Changes of [`Account::logins`](super::Account::logins), in their order.
     #[serde(default, skip_serializing_if = "is_default")]
     pub logins: Vec<LoginChange>,

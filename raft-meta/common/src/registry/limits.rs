@@ -127,6 +127,23 @@ impl Limits {
     }
 }
 
+impl From<Limits> for LimitsChange {
+    /// Returns the change that replaces all limits.
+    fn from(limits: Limits) -> Self {
+        fn edit<T>(value: Option<T>) -> Edit<T> {
+            value.map_or(Edit::Clear, Edit::Set)
+        }
+        Self {
+            max_bytes: edit(limits.max_bytes),
+            max_files: edit(limits.max_files),
+            max_sessions: edit(limits.max_sessions),
+            allowed_networks: Edit::Set(limits.allowed_networks),
+            upload_bytes_per_second: edit(limits.upload_bytes_per_second),
+            download_bytes_per_second: edit(limits.download_bytes_per_second),
+        }
+    }
+}
+
 /// Checks the number of entries in a list.
 pub(super) fn check_count(field: &str, count: usize, max_count: usize) -> Result<(), RegistryError> {
     if count > max_count {

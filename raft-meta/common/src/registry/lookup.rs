@@ -16,10 +16,10 @@ pub struct FoundAccount {
 }
 
 impl FoundAccount {
-    /// Returns true if both the account and its association are enabled.
+    /// Returns true if the association is enabled, and the account active at that time.
     #[must_use]
-    pub fn is_enabled(&self) -> bool {
-        self.association.enabled && self.account.enabled
+    pub fn is_active(&self, now_ms: i64) -> bool {
+        self.association.enabled && self.account.is_active(now_ms)
     }
 }
 

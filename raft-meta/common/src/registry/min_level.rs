@@ -10,8 +10,8 @@ use super::limits::is_default;
 use super::{
     Access, AccountChange, AccountLogins, AssociationChange, Author, ConfigurationChange, ConsoleRole, Edit,
     GroupChange, Limits, LimitsChange, LoginChange, MoveCommand, NamedOperator, NewAccount, NewUser,
-    RegistryCommand, ReplicaCommand, ReplicaMove, Replication, Resource, ResourceChange, ResourceKind, Row,
-    Scope, Scopes, SshKey, UserChange, Webhook, WebhookChange,
+    RegistryCommand, ReplicaCommand, ReplicaMove, Replication, Resource, ResourceChange, ResourceKind,
+    Restrictions, Row, Scope, Scopes, SshKey, UserChange, Webhook, WebhookChange,
 };
 use crate::cluster_version::Level;
 
@@ -180,6 +180,7 @@ fn of_account(account: &NewAccount) -> Level {
         access => of_access(*access),
         rsa_key => rsa_key.as_deref().map_or(ANY, of_ssh_keys),
         limits => of_limits(limits),
+        restrictions => of_restrictions(restrictions),
         logins => of_logins(logins),
     })
 }
@@ -196,7 +197,20 @@ fn of_account_change(change: &AccountChange) -> Level {
             Edit::Keep | Edit::Clear => ANY,
         },
         limits => of_limits_change(limits),
+        // Below its level no row has a restriction, so a process may drop the removal of one.
+        restrictions => of_restrictions(&Restrictions::default().with(restrictions)),
         logins => highest(logins.iter().map(of_login_change)),
+    })
+}
+
+fn of_restrictions(restrictions: &Restrictions) -> Level {
+    level_of_fields!(restrictions, Restrictions {
+        ;
+        expires_at => if_set(expires_at, Level::V0_4),
+        protocols => if_set(protocols, Level::V0_4),
+        allowed_names => if_set(allowed_names, Level::V0_4),
+        denied_names => if_set(denied_names, Level::V0_4),
+        require_key_and_password => if_set(require_key_and_password, Level::V0_4),
     })
 }
 

@@ -25,6 +25,7 @@ mod operator;
 mod position;
 mod resolve;
 mod resource;
+mod restrictions;
 mod row;
 #[cfg(any(test, feature = "simulation"))]
 pub mod samples;
@@ -58,6 +59,7 @@ pub use self::operator::{ConsoleRole, FIRST_OPERATOR, NamedOperator, stored_crea
 pub use self::position::RegistryPosition;
 pub use self::resolve::{Outcome, ResolvedCommand, check_http_url};
 pub use self::resource::{Resource, ResourceChange, ResourceKind};
+pub use self::restrictions::{AccountProtocol, Restrictions, RestrictionsChange};
 pub use self::row::{Row, RowChange, RowKey};
 pub use self::scope::{Scope, Scopes};
 pub use self::secrets_key::{ReplacedKey, ResealedText, SecretsKeyChoice};

@@ -38,6 +38,7 @@ impl Registry {
             created_at: wanted.created_at,
             created_by: wanted.created_by.clone(),
             limits: wanted.limits.clone().checked()?,
+            restrictions: wanted.restrictions.clone(),
             logins: wanted.logins.clone(),
             version: 1,
         };
@@ -85,6 +86,7 @@ impl Registry {
             other => other.apply_to(old.rsa_key.as_ref()),
         };
         new.limits = old.limits.with(&change.limits).checked()?;
+        new.restrictions = old.restrictions.with(&change.restrictions);
         // Whoever knew the old password may have made app passwords with it.
         if new.password_hash != old.password_hash {
             new.logins.app_passwords.clear();
@@ -144,6 +146,7 @@ fn check(account: &Account) -> Result<(), RegistryError> {
     check_username(&account.username)?;
     check_text("Description", &account.description)?;
     logins::check(account)?;
+    account.restrictions.check()?;
     match (&account.password_hash, &account.rsa_key) {
         (None, None) if account.logins.identity.is_some() => Ok(()),
         (None, None) => Err(RegistryError::invalid(

@@ -392,12 +392,12 @@ fn an_account_may_have_ten_keys() {
 fn a_disabled_association_disables_its_accounts() {
     let mut registry = registry(1);
     registry.apply(&create(1, account("joe"))).unwrap();
-    assert!(registry.lookup("joe").unwrap().is_enabled());
+    assert!(registry.lookup("joe").unwrap().is_active(0));
     let disable = RegistryCommand::UpdateAssociation {
         key: key(1),
         name: None,
         enabled: Some(false),
     };
     registry.apply(&disable).unwrap();
-    assert!(!registry.lookup("joe").unwrap().is_enabled());
+    assert!(!registry.lookup("joe").unwrap().is_active(0));
 }

@@ -65,6 +65,7 @@ pub(super) fn account(username: &str) -> NewAccount {
         create_parents: false,
         allow_sha1: false,
         convert_ascii: false,
+        restrictions: Restrictions::default(),
         created_at: None,
         created_by: None,
         limits: Limits::default(),

@@ -70,6 +70,33 @@ fn client_options_need_their_level_only_if_they_are_on() {
 }
 
 #[test]
+fn restrictions_need_their_level_only_if_they_are_set() {
+    let level_of = |restrictions: Restrictions| {
+        let mut new = account("anna");
+        new.restrictions = restrictions.clone();
+        let change = AccountChange {
+            restrictions: restrictions.into(),
+            ..AccountChange::default()
+        };
+        [create(1, new).min_level(), update(1, 1, change).min_level()]
+    };
+    assert_eq!(level_of(Restrictions::default()), [Level::V0_2; 2]);
+    for json in [
+        r#"{"expires_at":1}"#,
+        r#"{"protocols":["sftp"]}"#,
+        r#"{"allowed_names":["*"]}"#,
+        r#"{"denied_names":["*"]}"#,
+        r#"{"require_key_and_password":true}"#,
+    ] {
+        assert_eq!(
+            level_of(serde_json::from_str(json).unwrap()),
+            [Level::V0_4; 2],
+            "{json}"
+        );
+    }
+}
+
+#[test]
 fn keys_of_large_curves_need_their_level() {
     for (keys, level) in [
         (

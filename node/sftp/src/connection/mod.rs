@@ -1,26 +1,26 @@
 //! SSH connection: authentication, and the purpose of each channel.
 
+mod login;
+
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
+use filegrid_auth::AccountPrincipal;
 use filegrid_auth::client_limits::TOO_MANY_SESSIONS;
-use filegrid_auth::session_log::{Operation, SessionLog};
-use filegrid_auth::{AccountPrincipal, LoginMethod};
+use filegrid_auth::session_log::SessionLog;
 use filegrid_base::access_log::RequestId;
 use filegrid_base::clock;
-use filegrid_base::error::Error;
-use filegrid_base::metrics::ClientProtocol;
 use filegrid_common::registry::Account;
-use filegrid_files::limits::LOGIN_FAILURES_MAX_COUNT;
-use russh::keys::{Algorithm, Certificate, HashAlg, PublicKey};
+use russh::keys::{Certificate, PublicKey};
 use russh::server::{
     Auth, ChannelOpenHandle, Handler, Msg, PublicKeyOffer, Response, Session, VerifiedPublicKey,
 };
-use russh::{Channel, ChannelId, ChannelOpenFailure, ChannelWriteHalf, Disconnect, MethodSet, Pty};
+use russh::{Channel, ChannelId, ChannelOpenFailure, ChannelWriteHalf, Disconnect, Pty};
 use tokio::sync::watch;
 
+use self::login::{RefusedKey, UNKNOWN_KEY};
 use super::certificate::{admits, is_accepted};
 use super::channel_output::{ChannelOutput, STANDARD_ERROR};
 use super::checksum_command::ChecksumCommand;
@@ -38,13 +38,6 @@ const NO_SHELL: &str = "Only sftp and scp are served here.\r\n";
 /// Text for clients whose SFTP session has ended on the side of the server.
 const SESSION_ENDED: &str = "the server has ended the session: connect again";
 
-/// Reason of a failed login with a key that the account does not have.
-const UNKNOWN_KEY: &str = "the name or the public key is not valid";
-
-/// Reason of a failed login with a key of the account, and a signature that is not allowed.
-const SIGNS_WITH_SHA1: &str = "the client signs with SHA-1 (ssh-rsa); update the client, use an ECDSA key, or set \
-                               sftp_old_clients on the node and AllowSha1 on the account";
-
 /// Handler of one SSH connection.
 pub(super) struct Connection {
     shared: Arc<Shared>,
@@ -53,6 +46,8 @@ pub(super) struct Connection {
     ///
     /// Clients offer all keys that they have, which counts as one failed login if none is accepted.
     refused_key: Option<RefusedKey>,
+    /// Account that needs a key and a password, once the client has proved the key.
+    keyed_account: Option<AccountPrincipal>,
     flow: Arc<Flow>,
     live: Arc<OpenConnection>,
     /// Open channels without a session.
@@ -62,13 +57,6 @@ pub(super) struct Connection {
     /// Number of sessions that are not over.
     running: Arc<AtomicUsize>,
     failures: u32,
-}
-
-/// Failed login with a public key.
-struct RefusedKey {
-    name: String,
-    fingerprint: String,
-    reason: &'static str,
 }
 
 /// Session on a channel.
@@ -105,6 +93,7 @@ impl Connection {
             shared,
             log,
             refused_key: None,
+            keyed_account: None,
             flow,
             live,
             unused: HashMap::new(),
@@ -112,138 +101,6 @@ impl Connection {
             running: Arc::default(),
             failures: 0,
         }
-    }
-
-    /// Refuses a login attempt. The client may continue with any method.
-    fn reject(&self) -> Auth {
-        Auth::Reject {
-            proceed_with_methods: Some(MethodSet::from(super::server::METHODS.as_slice())),
-            partial_success: false,
-        }
-    }
-
-    /// Accepts a login, and writes it to the access log.
-    fn accept(&self, account: AccountPrincipal, login: &Operation) -> Auth {
-        self.log.write(ClientProtocol::Sftp, &account, login, None, None);
-        self.live.logged_in(account);
-        Auth::Accept
-    }
-
-    async fn password(&mut self, user: &str, password: &str) -> Result<Auth, ConnectionError> {
-        self.live.note_login();
-        let operation = Operation::new("login", &[]);
-        let result = self
-            .shared
-            .login
-            .account(user, password.to_owned(), self.log.client)
-            .await;
-        let is_wrong = matches!(result, Err(Error::Unauthorized(_)));
-        // JSch answers the prompt with nothing if it has only a key, whose refusal is the cause.
-        if is_wrong && password.is_empty() && self.refused_key.is_some() {
-            return self.count_guess();
-        }
-        if result.is_err() && self.has_refused_sha1() {
-            self.report_refused_key();
-        }
-        self.refused_key = None;
-        let login = &self.shared.login;
-        let attempt = self.log.ssh_attempt(user, LoginMethod::Password);
-        login.note_attempt(&attempt, result.as_ref().err()).await;
-        match result {
-            Ok(account) => Ok(self.accept(account, &operation)),
-            Err(error) => {
-                let failure = error.to_string();
-                self.log
-                    .write_login(ClientProtocol::Sftp, user, &operation, None, Some(&failure));
-                if matches!(error, Error::Unauthorized(_) | Error::TooManyRequests { .. }) {
-                    return self.count_guess();
-                }
-                Ok(self.reject())
-            }
-        }
-    }
-
-    /// Refuses a wrong password, and ends the connection after too many.
-    fn count_guess(&mut self) -> Result<Auth, ConnectionError> {
-        self.failures += 1;
-        if self.failures >= LOGIN_FAILURES_MAX_COUNT {
-            return Err(ConnectionError::Guessing);
-        }
-        Ok(self.reject())
-    }
-
-    /// Returns the account that a key opens with this signature algorithm, or the reason of the refusal.
-    fn key(
-        &self,
-        user: &str,
-        key: &PublicKey,
-        algorithm: &Algorithm,
-    ) -> Result<AccountPrincipal, &'static str> {
-        self.live.note_login();
-        let is_sha1 = matches!(algorithm, Algorithm::Rsa { hash: None });
-        let blob = key.to_bytes().ok().filter(|_| is_sha1 || is_accepted(algorithm));
-        let login = &self.shared.login;
-        let account = blob.and_then(|blob| login.account_with_key(user, &blob, self.log.client).ok());
-        let account = account.ok_or(UNKNOWN_KEY)?;
-        let allows_sha1 = self.shared.settings.old_clients && account.allow_sha1;
-        if is_sha1 && !allows_sha1 {
-            return Err(SIGNS_WITH_SHA1);
-        }
-        Ok(account)
-    }
-
-    fn has_refused_sha1(&self) -> bool {
-        self.refused_key
-            .as_ref()
-            .is_some_and(|key| key.reason == SIGNS_WITH_SHA1)
-    }
-
-    /// Writes the refused key to the history and the access log.
-    fn report_refused_key(&mut self) {
-        let Some(RefusedKey {
-            name,
-            fingerprint,
-            reason,
-        }) = self.refused_key.take()
-        else {
-            return;
-        };
-        let attempt = self.log.ssh_attempt(&name, LoginMethod::PublicKey(&fingerprint));
-        self.shared
-            .login
-            .note_failure(&attempt, &Error::Unauthorized(reason.to_owned()));
-        let operation = Operation::new("login", &[]);
-        self.log
-            .write_login(ClientProtocol::Sftp, &name, &operation, None, Some(reason));
-    }
-
-    /// Accepts a login by a key if it has an account, and refuses it otherwise.
-    async fn finish_key_login(
-        &mut self,
-        user: &str,
-        key: &PublicKey,
-        account: Result<AccountPrincipal, &'static str>,
-    ) -> Auth {
-        let fingerprint = fingerprint_of(key);
-        let account = match account {
-            Ok(account) => account,
-            Err(reason) => {
-                // The other keys of the client must not hide why the right one has failed.
-                if !self.has_refused_sha1() {
-                    let name = user.to_owned();
-                    self.refused_key = Some(RefusedKey {
-                        name,
-                        fingerprint,
-                        reason,
-                    });
-                }
-                return self.reject();
-            }
-        };
-        let attempt = self.log.ssh_attempt(user, LoginMethod::PublicKey(&fingerprint));
-        self.shared.login.note_attempt(&attempt, None).await;
-        self.refused_key = None;
-        self.accept(account, &Operation::new("login", &[]))
     }
 
     /// Starts a session on a channel. Returns false if the account or the home node refuses it.
@@ -342,10 +199,6 @@ fn code_of(reason: &str) -> Disconnect {
         TOO_MANY_SESSIONS => Disconnect::TooManyConnections,
         _ => Disconnect::ByApplication,
     }
-}
-
-fn fingerprint_of(key: &PublicKey) -> String {
-    key.fingerprint(HashAlg::Sha256).to_string()
 }
 
 impl Drop for Connection {

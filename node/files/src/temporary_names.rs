@@ -1,0 +1,17 @@
+//! Names under which clients upload a file before they rename it.
+
+/// Beginning that lftp uses.
+const BEGINNING: &str = ".in.";
+/// Ending of rclone, which puts a dot and eight random characters before it.
+const PARTIAL: &str = ".partial";
+const ENDINGS: [&str; 6] = [PARTIAL, ".filepart", ".part", ".tmp", ".writing", ".crdownload"];
+
+/// Returns the names that a temporary name may stand for, and none for another name.
+pub(crate) fn final_names(name: &str) -> impl Iterator<Item = &str> {
+    let stem = ENDINGS.iter().find_map(|ending| name.strip_suffix(ending));
+    let of_rclone = name.strip_suffix(PARTIAL).and_then(|stem| stem.rsplit_once('.'));
+    let of_rclone = of_rclone.and_then(|(stem, random)| (random.len() == 8).then_some(stem));
+    [name.strip_prefix(BEGINNING), stem, of_rclone]
+        .into_iter()
+        .flatten()
+}
