@@ -50,6 +50,14 @@ async function manageAccounts(admin) {
   await press(page, "Save");
   await admin.sees("2 KB of 5 GB");
   for (const label of options) await admin.sees(label);
+  await admin.submit("Edit", { "End date, protocols": true, "Never these file names": "in/*.exe" });
+  await admin.sees("Enter up to 64 patterns");
+  const restrictions = { "Valid until": "2090-01-31", "Browser and REST": true, "Never these file names": "*.exe" };
+  await admin.fill(restrictions);
+  await admin.check("restrictions of an account");
+  await press(page, "Save");
+  await page.getByRole("dialog").waitFor({ state: "hidden" });
+  for (const text of ["2090", "Browser and REST", "*.exe"]) await admin.sees(text);
   await admin.check("details of an account");
   await admin.more("Disable");
   await admin.answer("Disable “acme”?", "Disable");
