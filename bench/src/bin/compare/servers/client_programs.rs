@@ -39,6 +39,9 @@ pub(crate) fn all() -> Vec<ClientKind> {
         kind("rclone, 64 transfers, MinIO", minio::kind, Http, 40, |copy| {
             rclone_s3(copy, 64)
         }),
+        kind("rclone, 256 transfers, MinIO", minio::kind, Http, 40, |copy| {
+            rclone_s3(copy, 256)
+        }),
         kind("rclone, 16 transfers, OpenSSH", openssh::kind, Sftp, 40, |copy| {
             rclone_sftp(copy, 16)
         }),
