@@ -80,6 +80,14 @@ impl AccountPrincipal {
         self.restrictions.expires_at.is_some() && self.restrictions.has_expired(clock::now_ms())
     }
 
+    /// Returns true if a periodic check must end the session.
+    ///
+    /// `changed` is the registry if it has changed since the last check.
+    #[must_use]
+    pub fn must_end(&self, changed: Option<&Registry>) -> bool {
+        self.has_expired() || changed.is_some_and(|registry| !self.is_current(registry))
+    }
+
     /// Returns true if the account may still use its session.
     ///
     /// It is enabled, has not changed since the login, and may connect from the network of the client. If not, the
@@ -96,8 +104,7 @@ impl AccountPrincipal {
             return false;
         };
         let association = state.association();
-        account.enabled
-            && !self.has_expired()
+        account.is_active(clock::now_ms())
             && account.version == self.version
             && !has_left(registry, account)
             && association.enabled

@@ -87,10 +87,14 @@ impl UserBin<'_> {
     ///
     /// [`Error::NotFound`], also if the user does not see the entry.
     pub fn old_path(&self, id: &str) -> Result<TreePath, Error> {
+        self.find(id).map(|(path, _)| self.files.root().join(&path))
+    }
+
+    /// Returns the path from the user's root and the row of an entry that the user sees.
+    fn find(&self, id: &str) -> Result<(TreePath, Row), Error> {
         let entry = self.files.store().find_in_bin(self.files.association(), id)?;
-        let path = entry.and_then(|entry| self.path_of(&entry.deletion));
-        let path = path.ok_or_else(|| Error::NotFound(format!("the bin has no entry {id}")))?;
-        Ok(self.files.root().join(&path))
+        let found = entry.and_then(|entry| Some((self.path_of(&entry.deletion)?, entry.row)));
+        found.ok_or_else(|| Error::NotFound(format!("the bin has no entry {id}")))
     }
 
     /// Moves an entry to a path, by default its old one.
@@ -99,9 +103,8 @@ impl UserBin<'_> {
     ///
     /// Those of [`UserBin::old_path`] and [`UserFiles::change`].
     pub async fn restore(&self, id: String, to: Option<TreePath>) -> Result<ChangeId, Error> {
-        self.old_path(&id)?;
-        let entry = self.files.store().find_in_bin(self.files.association(), &id)?;
-        if let (Some(to), Some(Row::File(_))) = (&to, entry.map(|entry| entry.row)) {
+        let (_, row) = self.find(&id)?;
+        if let (Some(to), Row::File(_)) = (&to, row) {
             self.files.check_name(to)?;
         }
         self.files.end_shares_in_bin(&id).await?;

@@ -206,9 +206,9 @@ impl FtpService {
                     return false;
                 };
                 let account = handle.account.borrow();
-                let has_changed = account.as_ref().is_some_and(|account| {
-                    account.has_expired() || (changed && !account.is_current(&registry))
-                });
+                let has_changed = account
+                    .as_ref()
+                    .is_some_and(|account| account.must_end(changed.then_some(&registry)));
                 if has_changed || handle.is_ended_by_operator() {
                     handle.end();
                 }

@@ -132,9 +132,8 @@ impl Connections {
             lock(&self.all).retain(|live| {
                 let Some(live) = live.upgrade() else { return false };
                 let account = live.account();
-                let has_changed = account.is_some_and(|account| {
-                    account.has_expired() || (changed && !account.is_current(&registry))
-                });
+                let has_changed =
+                    account.is_some_and(|account| account.must_end(changed.then_some(&registry)));
                 if has_changed || live.flow.listed().is_some_and(OpenSession::must_end) {
                     live.flow.cut();
                 }

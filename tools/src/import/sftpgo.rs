@@ -25,6 +25,9 @@ const HARMLESS: &str = "additional_* allow_api_key_auth created_at default_share
 const WEB_HARMLESS: &str = "api-key-auth-change-disabled info-change-disabled mfa-disabled password-reset-disabled \
     publickey-change-disabled tls-cert-change-disabled";
 
+/// Explanation of a restriction that the importer cannot keep.
+pub(super) const NO_EQUIVALENT: &str = "this setting of SFTPGo has no equivalent";
+
 /// Types of groups. A user inherits single values from its primary group,
 /// and lists from all but memberships.
 const PRIMARY: u64 = 1;
@@ -118,7 +121,7 @@ fn convert(user: &Value, dump: &Value) -> Result<OldAccount, serde_json::Error> 
         .filter(|(name, value)| may_restrict(name, value))
         .chain(common)
     {
-        account.restrict(name, "this setting of SFTPGo has no equivalent");
+        account.restrict(name, NO_EQUIVALENT);
     }
     Ok(account)
 }

@@ -3,10 +3,8 @@
 use filegrid_common::registry::{Access, Restrictions};
 use serde_json::Value;
 
-use super::sftpgo::items;
+use super::sftpgo::{NO_EQUIVALENT, items};
 use super::{Equivalent, OldAccount};
-
-const NO_EQUIVALENT: &str = "this setting of SFTPGo has no equivalent";
 
 /// Applies the filters of a user and of its groups.
 pub(super) fn apply_filters(filters: &[&Value], account: &mut OldAccount) {

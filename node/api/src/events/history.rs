@@ -6,12 +6,12 @@ use std::time::Duration;
 use filegrid_base::error::Error;
 use filegrid_base::error_code::ErrorCode;
 use filegrid_base::uring;
+use filegrid_common::calendar;
 use filegrid_files::UserFiles;
 use filegrid_files::events::{HistoryKey, HistoryPage, HistoryQuery};
 use filegrid_http::exchange::{BodyLength, Exchange, RequestHead, Response, ResponseHead};
 use filegrid_http::urlencoded::pairs;
 use filegrid_tree::AssociationId;
-use jiff::Timestamp;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
 
@@ -80,7 +80,7 @@ impl HistorySource for UserFiles {
 /// Parses Unix milliseconds, a time of RFC 3339, or a date in UTC.
 fn parse_time(text: &str) -> Option<i64> {
     // A query turns the plus of an offset into a space.
-    let time = text.replace(' ', "+").parse::<Timestamp>().ok();
+    let time = calendar::parse_rfc3339(&text.replace(' ', "+"));
     let date = || {
         text.parse::<Date>()
             .ok()
@@ -88,13 +88,13 @@ fn parse_time(text: &str) -> Option<i64> {
             .to_zoned_datetime(TimeZone::UTC)
             .ok()
     };
-    let time = time.or_else(|| date().map(|date| date.timestamp()));
+    let time = time.or_else(|| date().map(|date| date.timestamp().as_millisecond()));
     // Smaller numbers are seconds, years or dates, which would silently select everything or nothing.
     let number = text
         .parse()
         .ok()
         .filter(|number| *number == 0 || *number >= 100_000_000_000);
-    time.map(Timestamp::as_millisecond).or(number)
+    time.or(number)
 }
 
 impl HistoryRequest {
