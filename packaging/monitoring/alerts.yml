@@ -309,6 +309,15 @@ groups:
           description: Find the flow with "filegridctl flow list", and ask its owner to retry the jobs or give them up.
           runbook_url: file:///usr/share/doc/filegrid/docs/api/flows.md#failures
 
+      - alert: FilegridJobsStopped
+        expr: filegrid_jobs_stopped > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} jobs on {{ $labels.instance }} are stopped because their owner has lost a right"
+          description: The log of the node has each job. Ask its association to take it over, or to disable it.
+          runbook_url: file:///usr/share/doc/filegrid/docs/api/owners.md#stopped-jobs
+
       - alert: FilegridFlowStuck
         expr: filegrid_flows_stuck > 0
         labels:

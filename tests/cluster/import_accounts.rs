@@ -91,8 +91,8 @@ fn restrictions_of_vsftpd_are_applied_or_disable_the_account() {
             "cmds_allowed=PASV,CWD,LIST,RETR\nlocal_max_rate=5000",
             "RO true",
         ),
-        ("bert", "cmds_denied=dele, RNFR", "RW false delete,rename"),
-        ("carl", "dirlist_enable=NO", "RW false list"),
+        ("bert", "cmds_denied=dele, RNFR", "RW true"),
+        ("carl", "dirlist_enable=NO", "RW true"),
         (
             "dora",
             "deny_file=*.key\nnew_setting=NO",
@@ -133,8 +133,10 @@ fn restrictions_of_vsftpd_are_applied_or_disable_the_account() {
         place.import(VSFTPD),
         users.map(|(name, _, result)| format!("{name} {result}"))
     );
+    let rights = json!(["list", "download", "upload", "mkdir", "overwrite"]);
+    assert_eq!(place.account("bert")["rights"], rights);
     assert_eq!(place.account("anna")["downloadBytesPerSecond"], 5000);
-    assert_eq!(place.account("bert")["enabled"], false);
+    assert_eq!(place.account("dora")["enabled"], false);
     place.write("own/gina", "write_enable=NO\nhide_file=*");
     let again = String::from_utf8(place.run(&format!("import {VSFTPD}")).stdout).unwrap();
     assert!(
@@ -182,7 +184,7 @@ fn users_of_sftpgo_keep_their_expiry_protocols_names_and_factors() {
     place.write("dump", json!({ "users": users }).to_string());
     let expected = [
         "anna RW true",
-        "bert RW false file_patterns",
+        "bert RW true",
         "carl RW true",
         "dora RW false file_patterns",
         "emil RW false denied_login_methods",
@@ -192,7 +194,7 @@ fn users_of_sftpgo_keep_their_expiry_protocols_names_and_factors() {
     let [anna, bert, carl] = ["anna", "bert", "carl"].map(|name| place.account(name));
     assert_eq!(anna["expiresAt"], "2100-01-01T00:00:00.000Z");
     assert_eq!(anna["protocols"], json!(["sftp", "webdav", "http"]));
-    assert_eq!(bert["allowedNames"], json!(["*.csv"]));
+    assert!(bert["allowedNames"] == json!(["*.csv"]) && bert["strictNames"] == true);
     assert_eq!(
         (&carl["requireKeyAndPassword"], &carl["protocols"]),
         (&json!(true), &json!(["sftp"]))
@@ -247,11 +249,15 @@ fn restrictions_of_sftpgo_are_applied_or_disable_the_account() {
     place.write("dump", dump.to_string());
     let expected = [
         "anna RW true",
-        "bert RW false permissions",
+        "bert RW true",
         "carl RW false denied_ip,new_field",
         "dora RW false groups",
     ];
     assert_eq!(place.import("sftpgo dump"), expected);
+    assert_eq!(
+        place.account("bert")["folders"],
+        json!([{"name": "private", "rights": ["list"]}])
+    );
     let anna = place.account("anna");
     let limits = ["maxBytes", "maxFiles", "uploadBytesPerSecond", "maxSessions"].map(|name| &anna[name]);
     assert_eq!(limits, [5000, 7, 2048, 3]);
@@ -274,7 +280,7 @@ fn restrictions_of_proftpd_disable_the_accounts() {
         ),
         (
             "DefaultRoot ~/in\nAllowOverwrite off",
-            "anna RW false DefaultRoot,overwrite",
+            "anna RW false DefaultRoot",
         ),
     ] {
         place.write("conf.d/more.conf", more);
@@ -298,7 +304,9 @@ fn a_grant_in_a_section_does_not_count_for_all() {
     assert_eq!(import(), ["anna RW true", "bert RW false shell"]);
     let proftpd = "<IfUser bert>\nAllowOverwrite on\n</IfUser>\n<Global>\nRequireValidShell off\n</Global>\n";
     place.write("etc/proftpd.conf", proftpd);
-    assert_eq!(import()[0], "anna RW false overwrite");
+    place.import("system-users --etc etc");
+    let rights = json!(["list", "download", "upload", "mkdir", "delete", "rename"]);
+    assert_eq!(place.account("anna")["rights"], rights);
 }
 
 #[test]

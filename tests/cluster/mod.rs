@@ -8,6 +8,7 @@ pub(crate) mod groups;
 mod grow;
 mod import_accounts;
 mod import_files;
+mod import_sftpgo;
 mod interruptions;
 mod jobs;
 mod links;

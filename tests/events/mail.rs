@@ -354,3 +354,62 @@ fn a_new_user_gets_no_waiting_events_of_an_earlier_directory() {
         "[filegrid] file.created /present"
     );
 }
+
+#[test]
+#[ignore = "needs python3, python:aiosmtpd"]
+fn invitations_and_resets_are_mailed_and_a_request_reveals_no_account() {
+    let mails = MailServer::start("plain");
+    let mut server = mails.node();
+    server.set("external_url", "https://files.example.com");
+    server.stop_and_restart();
+    let ask = |route: &str, body: Value| server.ask("", "POST", route, &body);
+    let account =
+        json!({"Username": "anna", "AccessRights": "RW", "Chroot": "/anna", "Email": "anna@example.com"});
+    let id = server.call("/ftpaccounts/create", account)["id"].take();
+    let invited = server
+        .ask(
+            &server.token,
+            "POST",
+            &format!("/ftpaccounts/id/{id}/invitation"),
+            &json!({}),
+        )
+        .json();
+    assert_eq!(
+        (&invited["sentTo"], &invited["url"]),
+        (&json!("anna@example.com"), &Value::Null)
+    );
+    let follow = |index: usize, password: &str| {
+        let text = mails.mail(index)["text"].as_str().unwrap().to_owned();
+        let (_, rest) = text.split_once("https://files.example.com/#invitation=").unwrap();
+        let chosen = ask(
+            "/apiaccess/password",
+            json!({"token": rest.lines().next(), "password": password}),
+        );
+        assert_eq!(chosen.status, 200, "{}", chosen.text());
+        assert_eq!(
+            ask(
+                "/apiaccess/login",
+                json!({"username": "anna", "password": password})
+            )
+            .status,
+            200
+        );
+    };
+    follow(0, "the first password");
+    for name in ["nobody", "anna", "anna"] {
+        let response = ask("/apiaccess/reset", json!({"username": name}));
+        assert_eq!((response.status, response.text()), (204, String::new()));
+    }
+    follow(1, "the second password");
+    // This mail follows any that the repeated request may have caused.
+    server.ask(
+        &server.token,
+        "POST",
+        &format!("/ftpaccounts/id/{id}/invitation"),
+        &json!({}),
+    );
+    assert_eq!(
+        mails.mail(2)["headers"]["subject"],
+        "[filegrid] Choose the password of your account"
+    );
+}

@@ -1,8 +1,13 @@
 //! Black-box tests of the logins of people, and of the rights that they can be given.
 
 mod certificates;
+mod folders;
+mod folders_model;
 mod guards;
+mod invitations;
 mod management;
+mod owners;
+mod people;
 mod providers;
 mod restrictions;
 mod second_factor;

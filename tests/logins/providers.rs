@@ -23,18 +23,18 @@ fn with_provider() -> (Server, String) {
     (server, id)
 }
 
-fn sign_on(server: &Server, provider: &str, subject: &str, name: &str, group: &str) -> Response {
+pub(super) fn sign_on(server: &Server, provider: &str, subject: &str, name: &str, group: &str) -> Response {
     let claims = json!({"sub": subject, "preferred_username": name, "groups": [group]});
     BegunLogin::at(server, "http", provider).finish(server, &claims)
 }
 
 /// Sends a request of a page, with the cookie that a login has set.
-fn in_page(server: &Server, login: &Response, method: &str, target: &str, body: &str) -> Response {
+pub(super) fn in_page(server: &Server, login: &Response, method: &str, target: &str, body: &str) -> Response {
     let fields = [("Cookie", cookie_of(login)), ("Origin", "http://localhost")];
     server.request("", method, target, &fields, body.as_bytes())
 }
 
-fn accounts(server: &Server) -> Vec<Value> {
+pub(super) fn accounts(server: &Server) -> Vec<Value> {
     serde_json::from_value(expect(200, as_operator(server, "GET", "/accounts", NONE))["items"].take())
         .unwrap()
 }
@@ -74,47 +74,50 @@ fn no_name_takes_over_an_account_or_leaves_its_directory() {
     anna(&server, &json!({}));
     cookie_of(&sign_on(&server, &provider, "1", "bert", "staff"));
     let before = accounts(&server);
-    for name in [
-        "anna",
-        "anna@example.com",
-        "bert",
-        "..",
-        "../bert",
-        "a/b",
-        "",
-        "a\nb",
-    ] {
+    for name in ["..", "../bert", "a/b", "", "a\nb"] {
         expect(401, sign_on(&server, &provider, "2", name, "staff"));
     }
     expect(401, sign_on(&server, &provider, "2", "carl", "guests"));
     assert_eq!(accounts(&server), before);
+    for (subject, name, given) in [
+        ("2", "anna", "anna-2"),
+        ("3", "anna@example.com", "anna@example.com"),
+        ("4", "bert", "bert-2"),
+    ] {
+        assert_eq!(
+            root_after_sign_on(&server, &provider, subject, name),
+            format!("/home/{given}")
+        );
+    }
+}
+
+/// Lets a new person log in, and returns the root of the account that this creates.
+fn root_after_sign_on(server: &Server, provider: &str, subject: &str, name: &str) -> String {
+    let count = accounts(server).len();
+    cookie_of(&sign_on(server, provider, subject, name, "staff"));
+    text(&accounts(server)[count]["chroot"])
 }
 
 #[test]
 fn the_directory_of_a_renamed_account_does_not_pass_to_the_next_person_with_its_name() {
     let (server, provider) = with_provider();
+    assert_eq!(
+        root_after_sign_on(&server, &provider, "1", "kim@a.example"),
+        "/home/kim"
+    );
+    let change = json!({"Id": accounts(&server)[0]["id"], "Username": "kim.a"});
+    expect(200, server.ask(&server.token, "PATCH", "/ftpaccounts", &change));
     cookie_of(&sign_on(&server, &provider, "1", "kim@a.example", "staff"));
-    server.put("/home/kim/diary", b"private");
-    let change = |mut fields: Value| {
-        fields["Id"] = accounts(&server)[0]["id"].clone();
-        expect(200, server.ask(&server.token, "PATCH", "/ftpaccounts", &fields));
-    };
-    change(json!({"Username": "kim.a"}));
-    let refused = expect(401, sign_on(&server, &provider, "2", "kim@b.example", "staff"));
-    assert!(text(&refused["detail"]).contains("another person"), "{refused}");
-    change(json!({"Chroot": "/home/kim.a"}));
-    cookie_of(&sign_on(&server, &provider, "2", "kim@b.example", "staff"));
+    assert_eq!(accounts(&server)[0]["chroot"], "/home/kim");
+    assert_eq!(root_after_sign_on(&server, &provider, "2", "kim"), "/home/kim-2");
 }
 
 #[test]
 fn the_root_of_a_local_account_does_not_become_a_personal_directory() {
     let (server, provider) = with_provider();
     anna(&server, &json!({"chroot": "/home/sales"}));
-    let refused = expect(
-        401,
-        sign_on(&server, &provider, "1", "sales@guest.example", "staff"),
-    );
-    assert!(text(&refused["detail"]).contains("another person"), "{refused}");
+    let root = root_after_sign_on(&server, &provider, "1", "sales@guest.example");
+    assert_eq!(root, "/home/sales@guest.example");
 }
 
 #[test]

@@ -23,6 +23,22 @@ const WITHOUT_FILES: &str = "
     GET /apiaccess/oidc
     GET /apiaccess/oidc/{id}
     GET /apiaccess/oidc/{id}/callback
+    GET /apiaccess/oidc/{id}/logout
+    POST /apiaccess/reset
+    POST /apiaccess/password
+    POST /providers/{id}/keep-accounts
+    POST /ftpaccounts/id/{id}/invitation
+    GET /ftpaccounts/id/{id}/passwords
+    DELETE /ftpaccounts/id/{id}/passwords/{password}
+    GET /ftpaccounts/id/{id}/dependents
+    POST /ftpaccounts/id/{id}/dependents/take-over
+    GET /users/{access_key}/dependents
+    POST /users/{access_key}/dependents/take-over
+    POST /admin/associations/{key}/accounts/{id}/invitation
+    GET /admin/associations/{key}/accounts/{id}/dependents
+    POST /admin/associations/{key}/accounts/{id}/dependents/take-over
+    GET /admin/associations/{key}/users/{access_key}/dependents
+    POST /admin/associations/{key}/users/{access_key}/dependents/take-over
     GET POST /providers
     GET PATCH DELETE /providers/{id}
     POST /providers/{id}/test

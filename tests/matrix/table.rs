@@ -25,6 +25,7 @@ pub(crate) enum Column {
     Log,
     History,
     Secrets,
+    Folders,
 }
 
 /// Decision on one promise for one way.
@@ -38,7 +39,7 @@ pub(crate) enum Plan {
 pub(crate) struct Row {
     pub(crate) name: &'static str,
     pub(crate) way: &'static Way,
-    pub(crate) cells: [Plan; Column::Secrets as usize + 1],
+    pub(crate) cells: [Plan; Column::Folders as usize + 1],
 }
 
 const X: Plan = Plan::Test;
@@ -54,6 +55,7 @@ const OPER: Plan =
 const PAGED: Plan = Plan::Skip("each request reads one short page");
 const READ: Plan = Plan::Skip("it commits nothing");
 const STEP: Plan = Plan::Skip("it is one short request, without a transfer");
+const WHOLE: Plan = Plan::Skip("a job needs its rights on the whole root of its owner; `logins` tests that");
 
 macro_rules! rows {
     ($($module:ident::$way:ident $($cell:ident)*;)*) => {
@@ -66,101 +68,101 @@ macro_rules! rows {
 }
 
 pub(crate) const TABLE: &[Row] = rows! {
-    //                  root rights write revo-  quota mem-  turn  break con-   event time  names band- log   his- se-
-    //                              only  cation       ory         off   dition                   width       tory crets
-    rest::FORM          X    X      X     X      X     X     X     X     X      X     X     X     X     X     X     X;
-    rest::TUS           X    X      X     X      X     FIXED X     X     X      X     X     X     X     X     X     X;
-    rest::TUS_PARTS     X    X      X     X      X     FIXED X     X     X      X     X     X     X     X     X     X;
-    rest::DOWNLOAD      X    X      X     X      NOADD FIXED X     X     READ   X     X     X     X     X     X     X;
-    rest::RECALL        X    X      X     X      X     FIXED X     X     READ   X     X     X     X     X     X     X;
-    rest::ZIP           X    X      X     X      NOADD X     X     X     READ   X     X     X     X     X     X     X;
-    rest::LIST_FILES    X    X      X     X      NOADD X     X     STEP  READ   X     X     X     STEP  X     X     X;
-    rest::LIST_DIRS     X    X      X     X      NOADD X     X     STEP  READ   X     NOTIM X     STEP  X     X     X;
-    rest::LIST_ENTRIES  X    X      X     X      NOADD X     X     STEP  READ   X     X     X     STEP  X     X     X;
-    rest::LIST_TREE     X    X      X     X      NOADD X     X     STEP  READ   X     X     X     STEP  X     X     X;
-    rest::EVENTS        X    X      X     X      NOADD FIXED X     STEP  READ   X     NOTIM X     STEP  X     X     X;
-    rest::MKDIR         X    X      X     X      X     X     STEP  STEP  NOIF   X     NOTIM X     STEP  X     X     X;
-    rest::COPY          X    X      X     X      X     X     X     STEP  X      X     X     X     STEP  X     X     X;
-    rest::MOVE          X    X      X     X      NOADD X     STEP  STEP  X      X     X     X     STEP  X     X     X;
-    rest::DELETE        X    X      X     X      NOADD X     STEP  STEP  X      X     NOTIM X     STEP  X     X     X;
-    rest::LIST_BIN      X    X      X     X      NOADD FIXED PAGED STEP  READ   X     NOTIM X     STEP  X     X     X;
-    rest::RESTORE       X    X      X     X      X     X     STEP  STEP  X      X     X     X     STEP  X     X     X;
-    rest::PURGE         X    X      X     X      NOADD FIXED STEP  STEP  NOIF   X     NOTIM X     STEP  X     X     X;
-    rest::EMPTY_BIN     X    X      X     X      NOADD FIXED STEP  STEP  NOIF   X     NOTIM X     STEP  X     X     X;
+    //                  root rig- write revo- quota mem-  turn  break cond- ev- time  na- band- log   his- se-  fol-
+    //                       hts  only  ked         ory         off   ition ent       mes width       tory cret ders
+    rest::FORM          X    X    X     X     X     X     X     X     X     X   X     X   X     X     X    X    X;
+    rest::TUS           X    X    X     X     X     FIXED X     X     X     X   X     X   X     X     X    X    X;
+    rest::TUS_PARTS     X    X    X     X     X     FIXED X     X     X     X   X     X   X     X     X    X    X;
+    rest::DOWNLOAD      X    X    X     X     NOADD FIXED X     X     READ  X   X     X   X     X     X    X    X;
+    rest::RECALL        X    X    X     X     X     FIXED X     X     READ  X   X     X   X     X     X    X    X;
+    rest::ZIP           X    X    X     X     NOADD X     X     X     READ  X   X     X   X     X     X    X    X;
+    rest::LIST_FILES    X    X    X     X     NOADD X     X     STEP  READ  X   X     X   STEP  X     X    X    X;
+    rest::LIST_DIRS     X    X    X     X     NOADD X     X     STEP  READ  X   NOTIM X   STEP  X     X    X    X;
+    rest::LIST_ENTRIES  X    X    X     X     NOADD X     X     STEP  READ  X   X     X   STEP  X     X    X    X;
+    rest::LIST_TREE     X    X    X     X     NOADD X     X     STEP  READ  X   X     X   STEP  X     X    X    X;
+    rest::EVENTS        X    X    X     X     NOADD FIXED X     STEP  READ  X   NOTIM X   STEP  X     X    X    X;
+    rest::MKDIR         X    X    X     X     X     X     STEP  STEP  NOIF  X   NOTIM X   STEP  X     X    X    X;
+    rest::COPY          X    X    X     X     X     X     X     STEP  X     X   X     X   STEP  X     X    X    X;
+    rest::MOVE          X    X    X     X     NOADD X     STEP  STEP  X     X   X     X   STEP  X     X    X    X;
+    rest::DELETE        X    X    X     X     NOADD X     STEP  STEP  X     X   NOTIM X   STEP  X     X    X    X;
+    rest::LIST_BIN      X    X    X     X     NOADD FIXED PAGED STEP  READ  X   NOTIM X   STEP  X     X    X    X;
+    rest::RESTORE       X    X    X     X     X     X     STEP  STEP  X     X   X     X   STEP  X     X    X    X;
+    rest::PURGE         X    X    X     X     NOADD FIXED STEP  STEP  NOIF  X   NOTIM X   STEP  X     X    X    X;
+    rest::EMPTY_BIN     X    X    X     X     NOADD FIXED STEP  STEP  NOIF  X   NOTIM X   STEP  X     X    X    X;
 
-    browser::FORM       X    X      X     X      X     X     X     X     X      X     X     X     X     X     X     X;
-    browser::TUS        X    X      X     X      X     FIXED X     X     X      X     X     X     X     X     X     X;
-    browser::DOWNLOAD   X    X      X     X      NOADD FIXED X     X     READ   X     X     X     X     X     X     X;
+    browser::FORM       X    X    X     X     X     X     X     X     X     X   X     X   X     X     X    X    X;
+    browser::TUS        X    X    X     X     X     FIXED X     X     X     X   X     X   X     X     X    X    X;
+    browser::DOWNLOAD   X    X    X     X     NOADD FIXED X     X     READ  X   X     X   X     X     X    X    X;
 
-    link::PUT           X    X      X     X      X     FIXED X     X     X      X     NOTIM X     X     X     X     X;
-    link::FORM          X    X      X     X      X     X     X     X     X      X     NOTIM X     X     X     X     X;
-    link::TUS           X    X      X     X      X     FIXED X     X     X      X     NOTIM X     X     X     X     X;
-    link::TUS_PARTS     X    X      X     X      X     FIXED X     X     X      X     NOTIM X     X     X     X     X;
-    link::DOWNLOAD      X    X      X     X      NOADD FIXED X     X     READ   X     X     X     X     X     X     X;
-    link::ZIP           X    X      X     X      NOADD FIXED X     X     READ   X     X     X     X     X     X     X;
+    link::PUT           X    X    X     X     X     FIXED X     X     X     X   NOTIM X   X     X     X    X    X;
+    link::FORM          X    X    X     X     X     X     X     X     X     X   NOTIM X   X     X     X    X    X;
+    link::TUS           X    X    X     X     X     FIXED X     X     X     X   NOTIM X   X     X     X    X    X;
+    link::TUS_PARTS     X    X    X     X     X     FIXED X     X     X     X   NOTIM X   X     X     X    X    X;
+    link::DOWNLOAD      X    X    X     X     NOADD FIXED X     X     READ  X   X     X   X     X     X    X    X;
+    link::ZIP           X    X    X     X     NOADD FIXED X     X     READ  X   X     X   X     X     X    X    X;
 
-    share::PUT          X    X      X     X      X     FIXED X     X     X      X     NOTIM X     X     X     X     X;
-    share::FORM         X    X      X     X      X     X     X     X     X      X     NOTIM X     X     X     X     X;
-    share::TUS          X    X      X     X      X     FIXED X     X     X      X     NOTIM X     X     X     X     X;
-    share::TUS_PARTS    X    X      X     X      X     FIXED X     X     X      X     NOTIM X     X     X     X     X;
-    share::DOWNLOAD     X    X      X     X      NOADD FIXED X     X     READ   X     X     X     X     X     X     X;
-    share::ZIP          X    X      X     X      NOADD FIXED X     X     READ   X     X     X     X     X     X     X;
-    share::LIST         X    X      X     X      NOADD FIXED X     STEP  READ   X     X     X     STEP  X     X     X;
-    share::MKDIR        X    X      X     X      X     X     STEP  STEP  NOIF   X     NOTIM X     STEP  X     X     X;
+    share::PUT          X    X    X     X     X     FIXED X     X     X     X   NOTIM X   X     X     X    X    X;
+    share::FORM         X    X    X     X     X     X     X     X     X     X   NOTIM X   X     X     X    X    X;
+    share::TUS          X    X    X     X     X     FIXED X     X     X     X   NOTIM X   X     X     X    X    X;
+    share::TUS_PARTS    X    X    X     X     X     FIXED X     X     X     X   NOTIM X   X     X     X    X    X;
+    share::DOWNLOAD     X    X    X     X     NOADD FIXED X     X     READ  X   X     X   X     X     X    X    X;
+    share::ZIP          X    X    X     X     NOADD FIXED X     X     READ  X   X     X   X     X     X    X    X;
+    share::LIST         X    X    X     X     NOADD FIXED X     STEP  READ  X   X     X   STEP  X     X    X    X;
+    share::MKDIR        X    X    X     X     X     X     STEP  STEP  NOIF  X   NOTIM X   STEP  X     X    X    X;
 
-    //                  root rights write revo-  quota mem-  turn  break con-   event time  names band- log   his- se-
-    //                              only  cation       ory         off   dition                   width       tory crets
-    dav::PUT            X    X      X     X      X     FIXED X     X     X      X     X     X     X     X     X     X;
-    dav::GET            X    X      X     X      NOADD FIXED X     X     READ   X     X     X     X     X     X     X;
-    dav::PROPFIND       X    X      X     X      NOADD X     X     STEP  READ   X     X     X     STEP  X     X     X;
-    dav::PROPPATCH      X    X      X     X      NOADD X     STEP  STEP  X      X     X     X     STEP  X     X     X;
-    dav::MKCOL          X    X      X     X      X     FIXED STEP  STEP  X      X     NOTIM X     STEP  X     X     X;
-    dav::LOCK           X    X      X     X      X     X     STEP  STEP  NOIF   X     NOTIM X     STEP  X     X     X;
-    dav::COPY           X    X      X     X      X     FIXED X     STEP  X      X     X     X     STEP  X     X     X;
-    dav::MOVE           X    X      X     X      NOADD FIXED STEP  STEP  X      X     X     X     STEP  X     X     X;
-    dav::DELETE         X    X      X     X      NOADD FIXED STEP  STEP  X      X     NOTIM X     STEP  X     X     X;
+    //                  root rig- write revo- quota mem-  turn  break cond- ev- time  na- band- log   his- se-  fol-
+    //                       hts  only  ked         ory         off   ition ent       mes width       tory cret ders
+    dav::PUT            X    X    X     X     X     FIXED X     X     X     X   X     X   X     X     X    X    X;
+    dav::GET            X    X    X     X     NOADD FIXED X     X     READ  X   X     X   X     X     X    X    X;
+    dav::PROPFIND       X    X    X     X     NOADD X     X     STEP  READ  X   X     X   STEP  X     X    X    X;
+    dav::PROPPATCH      X    X    X     X     NOADD X     STEP  STEP  X     X   X     X   STEP  X     X    X    X;
+    dav::MKCOL          X    X    X     X     X     FIXED STEP  STEP  X     X   NOTIM X   STEP  X     X    X    X;
+    dav::LOCK           X    X    X     X     X     X     STEP  STEP  NOIF  X   NOTIM X   STEP  X     X    X    X;
+    dav::COPY           X    X    X     X     X     FIXED X     STEP  X     X   X     X   STEP  X     X    X    X;
+    dav::MOVE           X    X    X     X     NOADD FIXED STEP  STEP  X     X   X     X   STEP  X     X    X    X;
+    dav::DELETE         X    X    X     X     NOADD FIXED STEP  STEP  X     X   NOTIM X   STEP  X     X    X    X;
 
-    ftp::STOR           X    X      X     X      X     FIXED X     X     X      X     NOTIM X     X     X     X     X;
-    ftp::STOR_TLS       X    X      X     X      X     FIXED X     X     X      X     NOTIM X     X     X     X     X;
-    ftp::APPE           X    X      X     X      X     FIXED X     X     X      X     NOTIM X     X     X     X     X;
-    ftp::STOU           X    X      X     X      X     FIXED X     X     X      X     NOTIM X     X     X     X     X;
-    ftp::RETR           X    X      X     X      NOADD FIXED X     X     READ   X     NOTIM X     X     X     X     X;
-    ftp::RETR_TLS       X    X      X     X      NOADD FIXED X     X     READ   X     NOTIM X     X     X     X     X;
-    ftp::LIST           X    X      X     X      NOADD FIXED X     STEP  READ   X     X     X     STEP  X     X     X;
-    ftp::FACTS          X    X      X     X      NOADD FIXED STEP  STEP  READ   X     X     X     STEP  NOLOG X     X;
-    ftp::MFMT           X    X      X     X      NOADD FIXED STEP  STEP  NOIF   X     X     X     STEP  X     X     X;
-    ftp::MKD            X    X      X     X      X     FIXED STEP  STEP  X      X     NOTIM X     STEP  X     X     X;
-    ftp::RENAME         X    X      X     X      NOADD FIXED STEP  STEP  NOIF   X     X     X     STEP  X     X     X;
-    ftp::DELE           X    X      X     X      NOADD FIXED STEP  STEP  NOIF   X     NOTIM X     STEP  X     X     X;
-    ftp::RMD            X    X      X     X      NOADD FIXED STEP  STEP  NOIF   X     NOTIM X     STEP  X     X     X;
+    ftp::STOR           X    X    X     X     X     FIXED X     X     X     X   NOTIM X   X     X     X    X    X;
+    ftp::STOR_TLS       X    X    X     X     X     FIXED X     X     X     X   NOTIM X   X     X     X    X    X;
+    ftp::APPE           X    X    X     X     X     FIXED X     X     X     X   NOTIM X   X     X     X    X    X;
+    ftp::STOU           X    X    X     X     X     FIXED X     X     X     X   NOTIM X   X     X     X    X    X;
+    ftp::RETR           X    X    X     X     NOADD FIXED X     X     READ  X   NOTIM X   X     X     X    X    X;
+    ftp::RETR_TLS       X    X    X     X     NOADD FIXED X     X     READ  X   NOTIM X   X     X     X    X    X;
+    ftp::LIST           X    X    X     X     NOADD FIXED X     STEP  READ  X   X     X   STEP  X     X    X    X;
+    ftp::FACTS          X    X    X     X     NOADD FIXED STEP  STEP  READ  X   X     X   STEP  NOLOG X    X    X;
+    ftp::MFMT           X    X    X     X     NOADD FIXED STEP  STEP  NOIF  X   X     X   STEP  X     X    X    X;
+    ftp::MKD            X    X    X     X     X     FIXED STEP  STEP  X     X   NOTIM X   STEP  X     X    X    X;
+    ftp::RENAME         X    X    X     X     NOADD FIXED STEP  STEP  NOIF  X   X     X   STEP  X     X    X    X;
+    ftp::DELE           X    X    X     X     NOADD FIXED STEP  STEP  NOIF  X   NOTIM X   STEP  X     X    X    X;
+    ftp::RMD            X    X    X     X     NOADD FIXED STEP  STEP  NOIF  X   NOTIM X   STEP  X     X    X    X;
 
-    //                  root rights write revo-  quota mem-  turn  break con-   event time  names band- log   his- se-
-    //                              only  cation       ory         off   dition                   width       tory crets
-    sftp::WRITE         X    X      X     X      X     FIXED X     X     X      X     X     X     X     X     X     X;
-    sftp::READ          X    X      X     X      NOADD FIXED X     X     READ   X     X     X     X     X     X     X;
-    sftp::READDIR       X    X      X     X      NOADD FIXED PAGED STEP  READ   X     X     X     STEP  NOLOG X     X;
-    sftp::STAT          X    X      X     X      NOADD FIXED STEP  STEP  READ   X     X     X     STEP  NOLOG X     X;
-    sftp::SETSTAT       X    X      X     X      NOADD FIXED STEP  STEP  NOIF   X     X     X     STEP  X     X     X;
-    sftp::MKDIR         X    X      X     X      X     FIXED STEP  STEP  X      X     NOTIM X     STEP  X     X     X;
-    sftp::COPY_DATA     X    X      X     X      X     FIXED STEP  STEP  X      X     NOTIM X     STEP  X     X     X;
-    sftp::RENAME        X    X      X     X      NOADD FIXED STEP  STEP  X      X     X     X     STEP  X     X     X;
-    sftp::REMOVE        X    X      X     X      NOADD FIXED STEP  STEP  NOIF   X     NOTIM X     STEP  X     X     X;
-    sftp::RMDIR         X    X      X     X      NOADD FIXED STEP  STEP  NOIF   X     NOTIM X     STEP  X     X     X;
-    scp::SINK           X    X      X     X      X     FIXED X     X     NOIF   X     X     X     X     X     X     X;
-    scp::SOURCE         X    X      X     X      NOADD FIXED X     X     READ   X     X     X     X     X     X     X;
+    //                  root rig- write revo- quota mem-  turn  break cond- ev- time  na- band- log   his- se-  fol-
+    //                       hts  only  ked         ory         off   ition ent       mes width       tory cret ders
+    sftp::WRITE         X    X    X     X     X     FIXED X     X     X     X   X     X   X     X     X    X    X;
+    sftp::READ          X    X    X     X     NOADD FIXED X     X     READ  X   X     X   X     X     X    X    X;
+    sftp::READDIR       X    X    X     X     NOADD FIXED PAGED STEP  READ  X   X     X   STEP  NOLOG X    X    X;
+    sftp::STAT          X    X    X     X     NOADD FIXED STEP  STEP  READ  X   X     X   STEP  NOLOG X    X    X;
+    sftp::SETSTAT       X    X    X     X     NOADD FIXED STEP  STEP  NOIF  X   X     X   STEP  X     X    X    X;
+    sftp::MKDIR         X    X    X     X     X     FIXED STEP  STEP  X     X   NOTIM X   STEP  X     X    X    X;
+    sftp::COPY_DATA     X    X    X     X     X     FIXED STEP  STEP  X     X   NOTIM X   STEP  X     X    X    X;
+    sftp::RENAME        X    X    X     X     NOADD FIXED STEP  STEP  X     X   X     X   STEP  X     X    X    X;
+    sftp::REMOVE        X    X    X     X     NOADD FIXED STEP  STEP  NOIF  X   NOTIM X   STEP  X     X    X    X;
+    sftp::RMDIR         X    X    X     X     NOADD FIXED STEP  STEP  NOIF  X   NOTIM X   STEP  X     X    X    X;
+    scp::SINK           X    X    X     X     X     FIXED X     X     NOIF  X   X     X   X     X     X    X    X;
+    scp::SOURCE         X    X    X     X     NOADD FIXED X     X     READ  X   X     X   X     X     X    X    X;
 
-    login::APP_STOR     X    X      X     X      X     FIXED X     X     X      X     NOTIM X     X     X     X     X;
-    login::APP_GET      X    X      X     X      NOADD FIXED X     X     READ   X     X     X     X     X     X     X;
-    login::OWN_KEY      X    X      X     X      NOADD FIXED X     X     READ   X     X     X     X     X     X     X;
-    login::CERTIFICATE  X    X      X     X      X     FIXED X     X     X      X     X     X     X     X     X     X;
-    login::CODE         X    X      X     X      NOADD FIXED X     X     READ   X     X     X     X     X     X     X;
-    login::PROVIDER     X    X      X     X      X     X     X     X     X      X     X     X     X     X     X     X;
+    login::APP_STOR     X    X    X     X     X     FIXED X     X     X     X   NOTIM X   X     X     X    X    X;
+    login::APP_GET      X    X    X     X     NOADD FIXED X     X     READ  X   X     X   X     X     X    X    X;
+    login::OWN_KEY      X    X    X     X     NOADD FIXED X     X     READ  X   X     X   X     X     X    X    X;
+    login::CERTIFICATE  X    X    X     X     X     FIXED X     X     X     X   X     X   X     X     X    X    X;
+    login::CODE         X    X    X     X     NOADD FIXED X     X     READ  X   X     X   X     X     X    X    X;
+    login::PROVIDER     X    X    X     X     X     X     X     X     X     X   X     X   X     X     X    X    X;
 
-    flow::ROUTE         X    X      X     X      X     FIXED STEP  STEP  X      X     X     X     STEP  JOB   JOB   X;
+    flow::ROUTE         X    X    X     X     X     FIXED STEP  STEP  X     X   X     X   STEP  JOB   JOB  X    WHOLE;
 
-    operator::IMPORT    OPER OPER   OPER  FORM   FORM  FORM  FORM  FORM  NOIF   X     X     X     X     X     X     X;
-    operator::LIST_BIN  OPER OPER   OPER  OPER   NOADD FIXED PAGED STEP  READ   X     NOTIM X     STEP  X     X     X;
-    operator::RESTORE   OPER OPER   OPER  OPER   OPER  OPER  STEP  STEP  X      X     X     X     STEP  X     X     X;
-    operator::PURGE     OPER OPER   OPER  OPER   NOADD FIXED STEP  STEP  NOIF   X     NOTIM X     STEP  X     X     X;
-    operator::EMPTY_BIN OPER OPER   OPER  OPER   NOADD FIXED STEP  STEP  NOIF   X     NOTIM X     STEP  X     X     X;
+    operator::IMPORT    OPER OPER OPER  FORM  FORM  FORM  FORM  FORM  NOIF  X   X     X   X     X     X    X    OPER;
+    operator::LIST_BIN  OPER OPER OPER  OPER  NOADD FIXED PAGED STEP  READ  X   NOTIM X   STEP  X     X    X    OPER;
+    operator::RESTORE   OPER OPER OPER  OPER  OPER  OPER  STEP  STEP  X     X   X     X   STEP  X     X    X    OPER;
+    operator::PURGE     OPER OPER OPER  OPER  NOADD FIXED STEP  STEP  NOIF  X   NOTIM X   STEP  X     X    X    OPER;
+    operator::EMPTY_BIN OPER OPER OPER  OPER  NOADD FIXED STEP  STEP  NOIF  X   NOTIM X   STEP  X     X    X    OPER;
 };

@@ -40,6 +40,8 @@ pub(crate) enum Rights {
     Scopes(Vec<&'static str>),
     /// Account: `RW`, `RO` or `WO`.
     Account(&'static str),
+    /// Account with these `rights`, `folders` and `chroot`.
+    Partial(Value),
 }
 
 impl Rights {
@@ -64,7 +66,11 @@ impl Rights {
 
     /// Returns the rules of a provider that gives everybody these rights.
     fn as_rules(&self) -> Value {
-        json!([{"group": "*", "chroot": ROOT, "accessRights": self.fields()["accessRights"]}])
+        let mut rule = json!({"group": "*", "chroot": ROOT});
+        rule.as_object_mut()
+            .unwrap()
+            .append(self.fields().as_object_mut().unwrap());
+        json!([rule])
     }
 
     /// Returns the rights as fields of the operator's API.
@@ -72,6 +78,7 @@ impl Rights {
         match self {
             Self::Scopes(scopes) => json!({"scopes": scopes.join(" ")}),
             Self::Account(rights) => json!({"accessRights": rights}),
+            Self::Partial(fields) => fields.clone(),
         }
     }
 }
@@ -107,10 +114,10 @@ pub(crate) struct User {
 impl User {
     /// Creates a user. `operator` has the URL of the association as the base.
     pub(crate) fn create(operator: &Http, association: &str, root: &str, rights: &Rights) -> Self {
-        let (mut fields, is_account) = (rights.fields(), matches!(rights, Rights::Account(_)));
+        let (mut fields, is_account) = (rights.fields(), !matches!(rights, Rights::Scopes(_)));
         let (name, url, credentials) = if is_account {
             fields["username"] = "anna".into();
-            fields["chroot"] = root.into();
+            fields["chroot"] = fields["chroot"].as_str().unwrap_or(root).into();
             fields["passwordHash"] = PASSWORD_HASH.as_str().into();
             let id = operator.call("POST", "/accounts", &fields)["id"].take();
             operator.keep_secret(PASSWORD);

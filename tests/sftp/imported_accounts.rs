@@ -108,7 +108,7 @@ fn accounts_of_proftpd_keep_their_passwords() {
     let all = [
         "anna new RW /customers/anna",
         "carl refused RW /customers/carl",
-        "erik@example.com refused RW /customers/erik",
+        "erik@example.com new RW /customers/erik",
         "fred refused RW -",
         "dora new RW /customers/dora",
         "bert new RW /customers/bert",
@@ -116,7 +116,6 @@ fn accounts_of_proftpd_keep_their_passwords() {
     assert_eq!(lines(&planned), all);
     for (name, reason) in [
         ("carl", "new password"),
-        ("erik@example.com", "@"),
         ("fred", "/var/www/fred is not below /srv/ftp"),
         ("dora", "locked"),
     ] {
@@ -147,7 +146,7 @@ fn accounts_of_proftpd_keep_their_passwords() {
         .collect();
     assert_eq!(
         states,
-        ["exists", "refused", "refused", "refused", "exists", "created"]
+        ["exists", "refused", "created", "refused", "exists", "created"]
     );
     assert_logins(&server, &["anna", "bert"]);
     assert!(!logs_in_by_ftp(&server, "dora", "doras old password"));
@@ -179,15 +178,17 @@ fn virtual_users_of_vsftpd_keep_their_passwords_and_rights() {
         lines(&imported),
         [
             "anna created RW /partners/anna",
-            "bert created WO /partners/bert",
+            "bert created RW /partners/bert",
             "carl created RO /partners/carl",
             "dora refused RO /partners/dora",
             "emil created RW /shared",
         ]
     );
-    assert!(notes(&imported, "emil").contains("disabled: overwrite"));
-    assert_logins(&server, &["anna", "bert", "carl"]);
-    assert!(!logs_in_by_ftp(&server, "emil", "emils old password"));
+    assert!(
+        notes(&imported, "bert").contains("only list, upload, mkdir"),
+        "{imported:?}"
+    );
+    assert_logins(&server, &["anna", "bert", "carl", "emil"]);
 }
 
 #[test]
@@ -244,7 +245,7 @@ fn users_of_sftpgo_keep_their_passwords_and_keys() {
         [
             "anna created RW /data/anna",
             "bert created RO /data/bert",
-            "carl created WO /partners/carl",
+            "carl created RW /partners/carl",
             "dora refused RW /data/dora",
             "emil created RW /data/emil",
         ]

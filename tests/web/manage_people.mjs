@@ -2,7 +2,7 @@
 
 import assert from "node:assert";
 import { readFileSync } from "node:fs";
-import { HOSTILE, act, press, send, tokenOf, upload } from "./browser.mjs";
+import { HOSTILE, act, checkState, logIn, openWindow, press, send, tokenOf, upload } from "./browser.mjs";
 import { entry, until, url } from "./files_customer.mjs";
 
 /** Has the characters that are special in patterns. */
@@ -69,6 +69,57 @@ async function manageAccounts(admin) {
   await admin.seesRow("acme", "of 5 GB");
   await admin.check("accounts");
   return card;
+}
+
+/** Creates a partner by its role and an invitation, and uses it in a second window. */
+async function invitePartner(admin) {
+  const { page } = admin;
+  await admin.open("Accounts");
+  const role = "Partner: sends to “in”, fetches from “out”";
+  await press(page, "New account");
+  await admin.fill({ Role: role, Name: "beta", "Send an invitation instead": true, "Folders and single rights": true });
+  await press(page, "Add a folder");
+  await admin.fill({ "Name for the account": "invoices", "Shared directory (optional)": "/other" });
+  await admin.check("form of a partner");
+  await press(page, "Create");
+  const { Link: link } = await admin.takeValues("Link for a new password", "link of an invitation");
+  const { Login: login } = await admin.takeValues("Connection details of beta");
+  await admin.seesRow("beta", "Read only, 3 folders");
+
+  const partner = await openWindow(page.context().browser());
+  await partner.goto(url + new URL(link).hash);
+  await partner.getByLabel("New password", { exact: true }).fill("chosen by beta");
+  await checkState(partner, "page of an invitation");
+  await press(partner, "Save the password");
+  await partner.getByText("Your password is saved").waitFor();
+  await logIn(partner, login, "chosen by beta");
+  await entry(partner, "invoices").click();
+  await entry(partner, "invoice-7.pdf").waitFor();
+  assert.equal(await partner.getByRole("button", { name: "Upload", exact: true }).count(), 0);
+  await partner.goBack();
+  await entry(partner, "in").click();
+  await partner.getByRole("button", { name: "Upload", exact: true }).waitFor();
+  await checkState(partner, "folder that only takes uploads");
+  await send("POST", `${url}/shares`, await tokenOf(url, login, "chosen by beta"), { paths: ["/invoices"] });
+
+  await entry(page, "beta").click();
+  await admin.sees("invoices → /other: List, Download");
+  await admin.submit("Edit", { "SSH keys and second factor": true, "Must set a new password": true });
+  await page.getByText("Saved.", { exact: true }).waitFor();
+  await admin.sees("Must set a new password");
+  await admin.check("details of a partner");
+  await partner.goto(url);
+  await partner.getByLabel("Present password", { exact: true }).fill("chosen by beta");
+  await partner.getByLabel("New password", { exact: true }).fill("chosen once more");
+  await press(partner, "Save the password");
+  await entry(partner, "out").waitFor();
+  await partner.close();
+
+  await admin.more("Delete");
+  await admin.sees("Shared link");
+  await admin.check("dependents of an account");
+  await admin.answer("Delete “beta”?", "Delete");
+  await page.getByRole("heading", { level: 1, name: "Accounts" }).waitFor();
 }
 
 async function readHistory(admin, card) {
@@ -179,4 +230,5 @@ export async function managePeople(admin) {
   await manageKeys(admin);
   await setBrand(admin);
   await addProvider(admin);
+  await invitePartner(admin);
 }

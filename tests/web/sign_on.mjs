@@ -91,11 +91,12 @@ async function checkOtherPeople(page) {
   await entry(page, "audit.txt").waitFor();
   assert(!(await readMe(page)).scopes.includes("file.create"));
   await signOnAnew(page, "4");
-  await alert(page, "create your account");
+  await page.locator(".account-name", { hasText: "anna@other.example" }).waitFor({ state: "attached" });
   await signOnAnew(page, "3");
   await alert(page, "of your groups");
   await checkState(page, "refused by the rules");
-  assert.deepEqual(await readAccounts(), ["anna RW /home/anna", "bob RO /reports"]);
+  const namesake = "anna@other.example RW /home/anna@other.example";
+  assert.deepEqual(await readAccounts(), ["anna RW /home/anna", namesake, "bob RO /reports"]);
 
   await page.goto("about:blank");
   await page.goto(`${EXTERNAL_URL}/#sso-error=Call%20this%20number`);

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use filegrid_common::registry::{Access, LimitsChange};
-use filegrid_common::{credentials, public_keys, text_file};
+use filegrid_common::registry::{Access, Folder, LimitsChange, Right, Rights};
+use filegrid_common::{calendar, credentials, public_keys, text_file};
 use filegrid_tree::AssociationId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -102,6 +102,82 @@ pub(crate) struct RestrictionOptions {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) require_key_and_password: Option<bool>,
+    /// The patterns also keep it from reading, renaming and deleting other files. "false" ends that.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) strict_names: Option<bool>,
+    /// Rights on the root in place of those of --access, separated by commas: list, download, upload,
+    /// mkdir, overwrite, delete and rename. "" gives none.
+    #[arg(long, value_name = "NAMES", value_parser = rights)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) rights: Option<Rights>,
+    /// Folder with rights of its own, such as in:upload,mkdir or prices=/shared/prices:list,download.
+    /// Repeat the option for each folder. They replace all earlier ones, and "" leaves none.
+    #[arg(long = "folder", value_name = "NAME[=PATH]:RIGHTS", value_parser = folder)]
+    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "serialize_folders")]
+    pub(crate) folders: Option<Vec<Folder>>,
+    /// Address for invitations and password resets. "" removes it.
+    #[arg(long, value_name = "ADDRESS")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    email: Option<String>,
+    /// The next login in a browser must set a new password. "false" ends that.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    must_change_password: Option<bool>,
+}
+
+/// Parses names of rights, separated by commas.
+fn rights(text: &str) -> Result<Rights, String> {
+    let parse = |name: &str| {
+        let right = Right::ALL.into_iter().find(|right| right.name() == name);
+        right.ok_or_else(|| {
+            format!(
+                "{name:?} is no right; expected some of {}",
+                right_names(Rights::ALL)
+            )
+        })
+    };
+    text.split(',')
+        .map(str::trim)
+        .filter(|name| !name.is_empty())
+        .map(parse)
+        .collect()
+}
+
+fn right_names(rights: Rights) -> String {
+    let names: Vec<_> = rights.iter().map(Right::name).collect();
+    if names.is_empty() {
+        "none".to_owned()
+    } else {
+        names.join(", ")
+    }
+}
+
+/// Parses `NAME[=PATH]:RIGHTS`. An empty text becomes a nameless folder, which no request contains.
+fn folder(text: &str) -> Result<Folder, String> {
+    let parts = text
+        .rsplit_once(':')
+        .filter(|(place, _)| !place.is_empty())
+        .or(text.is_empty().then_some(("", "")));
+    let (place, names) = parts.ok_or("expected NAME:RIGHTS or NAME=PATH:RIGHTS, such as in:upload,mkdir")?;
+    let (name, path) = place
+        .split_once('=')
+        .map_or((place, None), |(name, path)| (name, Some(path.to_owned())));
+    Ok(Folder {
+        name: name.to_owned(),
+        path,
+        rights: rights(names)?,
+    })
+}
+
+#[allow(clippy::ref_option, reason = "for `serialize_with`")]
+fn serialize_folders<S: serde::Serializer>(folders: &Option<Vec<Folder>>, to: S) -> Result<S::Ok, S::Error> {
+    to.collect_seq(
+        folders
+            .iter()
+            .flatten()
+            .filter(|folder| !folder.name.is_empty() || folder.path.is_some()),
+    )
 }
 
 /// Restrictions in a response.
@@ -113,6 +189,11 @@ struct RestrictionsInfo {
     allowed_names: Vec<String>,
     denied_names: Vec<String>,
     require_key_and_password: bool,
+    strict_names: bool,
+    rights: Option<Rights>,
+    folders: Vec<Folder>,
+    email: String,
+    last_login_at: Option<i64>,
 }
 
 impl RestrictionsInfo {
@@ -128,10 +209,37 @@ impl RestrictionsInfo {
             ("Protocols", self.protocols.join(", ")),
             ("Allowed names", self.allowed_names.join(", ")),
             ("Denied names", self.denied_names.join(", ")),
+            (
+                "Names apply to",
+                if self.strict_names { "all files" } else { "" }.to_owned(),
+            ),
             ("SSH needs", ssh.to_owned()),
+            (
+                "Rights on the root",
+                self.rights.map(right_names).unwrap_or_default(),
+            ),
+            ("Email", self.email.clone()),
+            (
+                "Last login",
+                self.last_login_at.map(calendar::rfc3339).unwrap_or_default(),
+            ),
         ];
-        let set = all.iter().filter(|(_, value)| !value.is_empty());
-        set.flat_map(|(label, value)| [*label, ": ", value.as_str(), "\n"])
+        let folders = self.folders.iter().map(|folder| {
+            let path = folder
+                .path
+                .as_ref()
+                .map(|path| format!(" shows {path}"))
+                .unwrap_or_default();
+            (
+                "Folder",
+                format!("{}{path} ({})", folder.name, right_names(folder.rights)),
+            )
+        });
+        let set = all
+            .into_iter()
+            .chain(folders)
+            .filter(|(_, value)| !value.is_empty());
+        set.flat_map(|(label, value)| [label.to_owned(), format!(": {value}\n")])
             .collect()
     }
 }
@@ -209,6 +317,30 @@ impl AdminClient {
         change.password = change.password.or_else(|| generated.clone());
         let path = self.account_path(association, name)?;
         account_output(self.update(&path, &json!(change))?, generated)
+    }
+
+    /// Issues a link with which an account's owner chooses a password, and mails it if possible.
+    ///
+    /// # Errors
+    ///
+    /// Message with the cause.
+    pub fn invite_to_account(
+        &self,
+        association: AssociationId,
+        name: &str,
+        shows_link: bool,
+    ) -> Result<CommandOutput, String> {
+        let path = format!("{}/invitation", self.account_path(association, name)?);
+        let invitation = self.create(&path, &json!({ "send": !shows_link }))?;
+        let until = calendar::rfc3339(invitation["expiresAt"].as_i64().unwrap_or_default());
+        let text = match invitation["sentTo"].as_str() {
+            Some(address) => format!("a link was mailed to {address}; it works once, until {until}\n"),
+            None => format!(
+                "{}\nThis link works once, until {until}.\n",
+                invitation["url"].as_str().unwrap_or_default()
+            ),
+        };
+        Ok(CommandOutput::new(text, invitation))
     }
 
     /// Returns an account with its usage and limits.

@@ -180,6 +180,7 @@ impl AdminClient {
             ("corsOrigins", change.cors_origins.map(Value::from)),
             ("binDays", edited(&change.bin_days)),
             ("historyDays", edited(&change.history_days)),
+            ("minPasswordLength", edited(&change.min_password_length)),
             ("historyMaxBytes", edited(&change.history_max_bytes)),
             ("keepReplaced", change.keep_replaced.map(Value::from)),
             (

@@ -253,6 +253,7 @@ fn association_json(registry: &Registry, state: &AssociationState) -> Value {
         "home": row.home.map(|home| format!("{:016x}", home.node)),
         "apiUsers": state.users().len(), "ftpAccounts": state.accounts().len(),
         "binDays": row.bin_days.unwrap_or(BIN_DAYS_DEFAULT), "keepReplaced": row.keep_replaced,
+        "minPasswordLength": row.min_password_length,
         "historyDays": registry.history_limits(row.key).days,
         "historyMaxBytes": registry.history_limits(row.key).max_bytes,
     });

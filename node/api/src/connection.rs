@@ -57,17 +57,21 @@ impl ConnectionJson {
 
     /// Describes the cluster to the operator, whose request has arrived at another port.
     pub(crate) fn for_operator(exchange: &Exchange, settings: &ApiSettings) -> Self {
-        let url = settings.external_url.clone().unwrap_or_else(|| {
-            let host = String::from_utf8_lossy(exchange.head().header("host").unwrap_or(b"localhost"));
-            let (scheme, port) = settings
-                .ports
-                .get()
-                .and_then(|ports| ports.http)
-                .unwrap_or(("https", 443));
-            format!("{scheme}://{}:{port}", without_port(&host))
-        });
-        Self::at(url, settings)
+        Self::at(url_for_operator(exchange, settings), settings)
     }
+}
+
+/// Returns the URL at which clients reach the node, for a request to the operator's port.
+pub(crate) fn url_for_operator(exchange: &Exchange, settings: &ApiSettings) -> String {
+    settings.external_url.clone().unwrap_or_else(|| {
+        let host = String::from_utf8_lossy(exchange.head().header("host").unwrap_or(b"localhost"));
+        let (scheme, port) = settings
+            .ports
+            .get()
+            .and_then(|ports| ports.http)
+            .unwrap_or(("https", 443));
+        format!("{scheme}://{}:{port}", without_port(&host))
+    })
 }
 
 fn without_port(authority: &str) -> &str {

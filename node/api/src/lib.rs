@@ -11,6 +11,7 @@ mod admin;
 mod changes;
 mod configurations;
 mod connection;
+mod dependents;
 mod download;
 mod events;
 mod health;
@@ -46,7 +47,7 @@ use filegrid_cluster::metadata::MetadataClient;
 use filegrid_cluster::relay::NodeConnectionPool;
 use filegrid_common::registry::MovePhase;
 use filegrid_dav::{DavService, is_dav_request};
-use filegrid_files::{Gate, Grant, hide_root};
+use filegrid_files::{Gate, Grant, PathMask, Right};
 use filegrid_http::exchange::{Caller, Exchange, Service};
 use filegrid_http::problem;
 use filegrid_lifecycle::Lifecycle;
@@ -63,10 +64,12 @@ use self::upload::tus;
 
 pub use self::admin::Admin;
 pub use self::connection::{PublicHostKey, ServicePorts};
+pub use self::dependents::{StoppedJob, stopped_jobs};
 pub use self::events::send_activities;
 pub use self::health::HealthService;
 pub use self::list::tree::write_entry;
 pub use self::listeners::HttpServer;
+pub use self::login::people::apply_provider_rules;
 pub use self::openapi::{client_document, operator_document};
 
 /// Settings of the REST API. `node/filegrid.toml` documents them.
@@ -224,7 +227,7 @@ impl Api {
     async fn send_error(&self, exchange: &mut Exchange, error: Error) -> Result<(), Error> {
         let show = |exchange: &Exchange, error| {
             let error = match exchange.caller() {
-                Caller::User(principal) => hide_root(error, &principal.root),
+                Caller::User(principal) => PathMask::from(&**principal).hide(error),
                 _ => error,
             };
             tus::shown_error(exchange.head(), error)
@@ -259,9 +262,22 @@ fn parse_path(text: &str) -> Result<TreePath, Error> {
     TreePath::parse(text).map_err(|error| Error::BadRequest(error.to_string()))
 }
 
-/// Returns true if the root of an account, webhook or resource is that of the API user or below it.
+/// Returns true if the root of a webhook, resource or configuration is that of the caller or below it.
+///
+/// Their jobs and states name any path below that root, so an account with folders must be able to list all of it.
 fn sees_root(principal: &Principal, root: &str) -> bool {
-    TreePath::parse(root).is_ok_and(|root| root.strip_prefix(&principal.root).is_some())
+    let lists_all = principal.view.as_ref().is_none_or(|view| {
+        view.rights_below(root).has(Right::List)
+            && view.place_of(root).is_some_and(|place| place.name.is_root())
+    });
+    lists_all && TreePath::parse(root).is_ok_and(|root| root.starts_with(&principal.root))
+}
+
+/// Returns the root of an account or API user as the caller sees it; `None` if it is out of sight.
+fn shown_root(principal: &Principal, root: &str) -> Option<String> {
+    principal
+        .name_of(&TreePath::from_walk(root))
+        .map(|name| name.to_string())
 }
 
 /// Checks that an API user has all these scopes.

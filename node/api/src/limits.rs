@@ -87,3 +87,10 @@ pub(crate) const BRAND_LOGO_MAX_BYTES: usize = 12_000;
 pub(crate) const OWN_PASSWORD_MIN_COUNT: usize = 8;
 /// Accounts in the result of a search, and on a page of their usage.
 pub(crate) const ACCOUNTS_PAGE_COUNT: usize = 100;
+
+/// Time for which an invitation works: it may wait over a weekend and some holidays.
+pub(crate) const INVITATION_LIFETIME_MS: i64 = 7 * 86_400_000;
+/// Time for which the link of a password reset works. Its owner has just asked for it.
+pub(crate) const RESET_LIFETIME_MS: i64 = 3_600_000;
+/// Namesakes whom the providers of an association admit. Each try of a name reads all accounts.
+pub(crate) const NAMESAKES_MAX_COUNT: u32 = 100;

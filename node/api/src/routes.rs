@@ -9,7 +9,7 @@ use filegrid_http::exchange::Exchange;
 use crate::events::HISTORY_QUERY;
 use crate::response::empty;
 use crate::router::{GET, Query, Relay, Route, RouteRules};
-use crate::{Api, configurations, me, resources, users, webhooks};
+use crate::{Api, configurations, dependents, me, resources, users, webhooks};
 
 /// Routes for clients. The router tries them in this order, so uploads and downloads are first.
 pub(crate) static ROUTES: LazyLock<Vec<Route<Api>>> = LazyLock::new(|| {
@@ -21,6 +21,7 @@ pub(crate) static ROUTES: LazyLock<Vec<Route<Api>>> = LazyLock::new(|| {
         accounts(),
         me::routes(),
         users::routes(),
+        dependents::routes(),
         webhooks::routes(),
         resources::client_routes(),
         configurations::routes(),
@@ -95,6 +96,9 @@ fn logins() -> Vec<Route<Api>> {
         rules("login").open("POST", "/apiaccess/auth", Api::login),
         rules("login").open("POST", "/apiaccess/login", Api::login_account),
         rules("login").user("POST", "/apiaccess/renew", Api::renew_token),
+        RouteRules::new("login").open("POST", "/apiaccess/reset", Api::request_reset),
+        RouteRules::new("login").open("POST", "/apiaccess/password", Api::accept_invitation),
+        RouteRules::new("logout").open("GET", "/apiaccess/oidc/{id}/logout", Api::sign_off),
         rules("logout").open("POST", "/apiaccess/logout", Api::logout),
         RouteRules::new("login")
             .only(&["association"])
@@ -133,6 +137,7 @@ fn pages() -> Vec<Route<Api>> {
 fn accounts() -> Vec<Route<Api>> {
     // Every node has the registry.
     let needs = |scopes| RouteRules::managing("accounts", scopes).local().compatible(&[]);
+    let strict = |scopes| RouteRules::managing("accounts", scopes).local();
     vec![
         needs(&[Scope::AccountCreate]).user("POST", "/ftpaccounts/create", Api::create_account),
         needs(&[Scope::AccountList]).user(GET, "/ftpaccounts", Api::list_accounts),
@@ -140,6 +145,17 @@ fn accounts() -> Vec<Route<Api>> {
         needs(&[Scope::AccountUpdate]).user("PATCH", "/ftpaccounts", Api::update_account),
         needs(&[Scope::AccountGet]).user(GET, "/ftpaccounts/id/{id}", Api::get_account),
         needs(&[Scope::AccountDelete]).user("DELETE", "/ftpaccounts/id/{id}", Api::delete_account),
+        strict(&[Scope::AccountUpdate]).user(
+            "POST",
+            "/ftpaccounts/id/{id}/invitation",
+            Api::invite_to_account,
+        ),
+        strict(&[Scope::AccountGet]).user(GET, "/ftpaccounts/id/{id}/passwords", Api::list_passwords_of),
+        strict(&[Scope::AccountUpdate]).user(
+            "DELETE",
+            "/ftpaccounts/id/{id}/passwords/{password}",
+            Api::delete_password_of,
+        ),
         RouteRules::managing("accounts", &[Scope::AccountList])
             .paged()
             .user(GET, "/ftpaccounts/usage", Api::list_usage),

@@ -8,11 +8,15 @@ use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::Party;
 use filegrid_common::credentials;
-use filegrid_common::registry::{Access, Account, FoundAccount, Registry, Restrictions};
+use filegrid_common::registry::{
+    Account, AccountView, AppPassword, FoundAccount, Registry, Restrictions, Scopes,
+};
 use filegrid_tree::{AssociationId, Protocol, TreePath};
+use uuid::Uuid;
 
 use super::login::{Attempt, Login};
 use super::own_uploads::OwnUploads;
+use super::principal::partial_view;
 use super::provider_accounts::{has_left, keys_valid_until};
 use crate::limits::PASSWORD_MAX_BYTES;
 
@@ -27,11 +31,13 @@ pub struct AccountPrincipal {
     pub username: String,
     /// Directory that the account is limited to. It need not exist.
     pub root: TreePath,
-    /// Permission on files.
-    pub access: Access,
-    /// True if the account may create files.
+    /// Scopes on files.
+    pub scopes: Scopes,
+    /// Folders and rights; `None` if the scopes alone describe the rights.
+    pub view: Option<Arc<AccountView>>,
+    /// True if the account may change something.
     pub may_write: bool,
-    /// Uploads of the session, if the account sees nothing else.
+    /// Uploads of the session, if they give the account rights that it lacks on other files.
     pub own_uploads: Option<Arc<OwnUploads>>,
     /// True if FTP uploads are published even if the client closes both connections at once.
     pub publish_unconfirmed: bool,
@@ -41,12 +47,12 @@ pub struct AccountPrincipal {
     pub allow_sha1: bool,
     /// True if FTP transfers in `TYPE A` convert line ends.
     pub convert_ascii: bool,
-    /// Restrictions of the account. A change of them ends the session.
+    /// Restrictions of the account, with the end of an app password. A change of them ends the session.
     pub restrictions: Restrictions,
     /// Address of the client, behind trusted proxies and relays too.
     pub client: IpAddr,
-    /// True if the login was by an app password.
-    pub(super) is_app_password: bool,
+    /// ID of the app password, if the login was by one.
+    pub(super) app_password: Option<Uuid>,
     pub(super) version: u64,
 }
 
@@ -55,21 +61,23 @@ impl AccountPrincipal {
         let account = &found.account;
         let root = TreePath::parse_chroot(&account.chroot)
             .map_err(|error| Error::Internal(format!("the registry has an invalid Chroot: {error}")))?;
+        let (view, scopes) = (partial_view(account)?, account.file_scopes());
         Ok(Self {
             association: account.association,
             id: account.id,
             username: account.username.clone(),
             root,
-            access: account.access,
-            may_write: account.access != Access::ReadOnly,
-            own_uploads: (account.access == Access::WriteOnly).then(Arc::default),
+            scopes,
+            may_write: scopes.allow_changes(),
+            own_uploads: OwnUploads::for_view(view.as_deref()),
+            view,
             publish_unconfirmed: account.publish_unconfirmed,
             create_parents: account.create_parents,
             allow_sha1: account.allow_sha1,
             convert_ascii: account.convert_ascii,
             restrictions: account.restrictions.clone(),
             client,
-            is_app_password: false,
+            app_password: None,
             version: account.version,
         })
     }
@@ -132,7 +140,7 @@ impl Login {
         protocol: Protocol,
     ) -> Result<AccountPrincipal, Error> {
         let (found, principal) = self.first_factor(login, password, peer, protocol).await?;
-        if found.account.logins.totp.is_some() && !principal.is_app_password {
+        if found.account.logins.totp.is_some() && principal.app_password.is_none() {
             let detail = "the account has a second factor: use an app password or a key";
             return Err(Error::Unauthorized(detail.to_owned()));
         }
@@ -179,8 +187,14 @@ impl Login {
             .and_then(|found| found.account.password_hash.clone());
         let hash = hash.unwrap_or_else(|| self.decoy.clone());
         let is_possible = password.len() <= PASSWORD_MAX_BYTES;
-        let has_it = |found: &FoundAccount| has_app_password(&found.account, &password);
-        let is_app_password = is_possible && found.as_ref().is_some_and(has_it);
+        let account = found
+            .as_ref()
+            .filter(|_| is_possible)
+            .map(|found| &*found.account);
+        let app_password = account
+            .and_then(|account| find_app_password(account, &password))
+            .cloned();
+        let is_app_password = app_password.is_some();
         let imported = (credentials::is_imported(&hash) && !is_app_password).then(|| password.clone());
         let is_right = is_app_password || (is_possible && self.check(attempt, password, hash).await?);
         if let Some(forbidden) = &forbidden {
@@ -200,10 +214,13 @@ impl Login {
             self.hash_again(&found.account, password).await;
         }
         check_confirmed(&registry, &found.account)?;
-        let principal = AccountPrincipal {
-            is_app_password,
-            ..AccountPrincipal::of(&found, peer)?
-        };
+        let mut principal = AccountPrincipal::of(&found, peer)?;
+        if let Some(used) = app_password {
+            self.recent_logins.note(&found.account, Some(&used));
+            let ends = [principal.restrictions.expires_at, used.expires_at];
+            principal.restrictions.expires_at = ends.into_iter().flatten().min();
+            principal.app_password = Some(used.id);
+        }
         Ok((found, principal))
     }
 
@@ -343,9 +360,9 @@ impl Login {
     }
 }
 
-fn has_app_password(account: &Account, password: &str) -> bool {
+fn find_app_password<'a>(account: &'a Account, password: &str) -> Option<&'a AppPassword> {
     let now_ms = clock::now_ms();
-    account.logins.app_passwords.iter().any(|known| {
+    account.logins.app_passwords.iter().find(|known| {
         known.expires_at.is_none_or(|at_ms| now_ms < at_ms) && credentials::verify(password, &known.hash)
     })
 }

@@ -1,9 +1,10 @@
 //! Rights of webhooks, mirrors and other objects: those of the user that has created them.
 
 use filegrid_base::clock;
-use filegrid_common::registry::{Registry, Resource, Scope};
+use filegrid_common::registry::{ASSOCIATION_OWNER, Registry, Resource, Scope};
 use filegrid_tree::{AssociationId, TreePath};
 
+use super::principal::{partial_view, right_missing_below};
 use super::provider_accounts::has_left;
 
 /// Object that acts for the API user that has created it.
@@ -65,7 +66,7 @@ pub fn stopped_reason(registry: &Registry, object: &CreatedObject<'_>, scopes: &
 /// Returns what the creator of an object lacks; `None` if it has all rights.
 ///
 /// The text follows the name of the user. `root` is the root directory of the object. The operator, whose objects have
-/// the nil ID as their association, has all rights.
+/// the nil ID as their association, has all rights, and so has the association itself.
 #[must_use]
 pub fn missing_right(
     registry: &Registry,
@@ -74,7 +75,7 @@ pub fn missing_right(
     root: &str,
     scopes: &[Scope],
 ) -> Option<String> {
-    if association.is_nil() {
+    if association.is_nil() || created_by == ASSOCIATION_OWNER {
         return None;
     }
     let creator = match account_of_creator(created_by) {
@@ -84,7 +85,7 @@ pub fn missing_right(
         }),
         // A job does not stop while its creator is on holiday, and so is not confirmed by a provider.
         Some(id) => registry.account(association, id).map(|account| {
-            let scopes = account.access.token_scopes().or(account.logins.scopes);
+            let scopes = account.token_scopes().or(account.logins.scopes);
             (
                 account.enabled,
                 has_left(registry, account) || account.restrictions.has_expired(clock::now_ms()),
@@ -100,7 +101,14 @@ pub fn missing_right(
         Some((_, _, granted, own_root)) => match scopes.iter().find(|scope| !granted.has(**scope)) {
             Some(scope) => format!("has no scope {}", scope.name()),
             None if !is_inside(root, own_root) => "may not see its directory any more".to_owned(),
-            None => return None,
+            None => {
+                let account = registry.account(association, account_of_creator(created_by)?)?;
+                let right = match partial_view(account) {
+                    Ok(view) => right_missing_below(view?.as_ref(), root, scopes)?.name(),
+                    Err(_) => "list",
+                };
+                format!("lacks the right {right} on a part of its directory")
+            }
         },
     })
 }

@@ -48,6 +48,9 @@ pub(super) struct Claims {
     /// True if the login was by an app password.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     app: bool,
+    /// ID of that app password.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    app_id: Option<Uuid>,
 }
 
 impl Claims {
@@ -64,7 +67,7 @@ impl Claims {
 pub(super) fn sign(
     registry: &Registry,
     secrets: &SecretBox,
-    (owner, is_app_password): (TokenOwner<'_>, bool),
+    (owner, app_password): (TokenOwner<'_>, Option<Uuid>),
     now_s: u64,
     lifetime_s: u64,
 ) -> Result<String, String> {
@@ -76,12 +79,13 @@ pub(super) fn sign(
         exp: now_s + lifetime_s,
         jti: random_text(12)?,
         assoc: owner.association(),
-        scope: owner.scopes_of_login(is_app_password).to_string(),
+        scope: owner.scopes_of_token(app_password.is_some()).to_string(),
         sv: owner.version(),
         account: owner.account(),
         auth_time: None,
         sid: None,
-        app: is_app_password,
+        app: app_password.is_some(),
+        app_id: app_password,
     };
     sign_claims(registry, secrets, &claims)
 }
@@ -111,6 +115,7 @@ pub(super) fn renew(
         auth_time: Some(principal.login_s),
         sid: principal.login,
         app: principal.is_app_password,
+        app_id: principal.app_password,
     };
     sign_claims(registry, secrets, &claims).map(|token| (token, lifetime_s))
 }
@@ -193,14 +198,20 @@ impl Authenticator {
         let owner = TokenOwner::find(&registry, claims.assoc, name, claims.sv)?;
         let login = Some(claims.login());
         check_login(&registry, login)?;
+        let owner_ends_s = owner.login_ends_s(claims.app_id);
+        if owner_ends_s <= now_s {
+            return Err(expired());
+        }
         let granted = Scopes::parse(&claims.scope).map_err(|_| bad_token())?;
         Ok(Principal {
             scopes: granted.and(owner.scopes()),
             is_app_password: claims.app,
+            app_password: claims.app_id,
+            owner_ends_s,
             login,
             login_s: claims.auth_time.unwrap_or(claims.iat),
             // Cached results do not see that the user has expired.
-            expires_s: claims.exp.min(owner.ends_s()),
+            expires_s: claims.exp.min(owner_ends_s),
             ..Principal::of(owner, now_s)?
         })
     }

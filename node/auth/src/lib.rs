@@ -9,6 +9,7 @@
 //! |---|---|
 //! | `login`, `account`, `jwt`, `logout` | logins of API users and of accounts; tokens; ended logins |
 //! | `principal` | rights of a caller |
+//! | `login_history`, `recent_logins` | logins in the history; the time of the last one in the registry |
 //! | `second_factor`, `provider_accounts` | TOTP; accounts of single sign-on |
 //! | `hash_pool`, `password_cache`, `imported_passwords` | checks of passwords |
 //! | `login_throttle`, `failed_logins` | delays after failed logins |
@@ -16,7 +17,7 @@
 //! | `registry_writer`, `registry_inbox`, `bootstrap` | changes of the registry; its first content |
 //! | `secret_box`, `signing_keys`, `key_agreement` | encrypted secrets; keys of tokens; the check of the secrets key |
 //! | `operator_token`, `signed_link` | credentials of operators; URLs that need no token |
-//! | `creator`, `account_managers`, `own_uploads` | rights of objects, account managers and write-only accounts |
+//! | `creator`, `account_managers`, `own_uploads` | rights of objects, of account managers, and on own uploads |
 //! | `user_limits`, `client_limits` | limits of a user in the registry; their enforcement |
 //! | `session_log` | access log of FTP, SFTP and SCP sessions |
 
@@ -41,6 +42,7 @@ mod own_uploads;
 mod password_cache;
 mod principal;
 mod provider_accounts;
+mod recent_logins;
 mod registry_cache;
 mod registry_file;
 mod registry_inbox;
@@ -81,7 +83,8 @@ pub use self::operator_token::{
 };
 pub use self::own_uploads::OwnUploads;
 pub use self::principal::{Principal, missing_scope, rights_of_creator};
-pub use self::provider_accounts::{PersonRights, SignedOnPerson, keys_valid_until};
+pub use self::provider_accounts::keys_valid_until;
+pub use self::recent_logins::RecentLogins;
 pub use self::registry_cache::RegistryCache;
 pub use self::registry_file::has_registry;
 pub use self::registry_file::read_data;

@@ -76,3 +76,8 @@ pub(crate) const CONSOLE_LOGIN_MS: i64 = 8 * 3_600_000;
 ///
 /// Each of them has a connection of its own to the members, which may have failed.
 pub(crate) const PROCESS_REGISTRY_WAIT: std::time::Duration = std::time::Duration::from_secs(1);
+
+/// Age from which a login replaces the stored time of the last one. Each update is a Raft proposal.
+pub(crate) const LAST_LOGIN_LAG_MS: u64 = 3_600_000;
+/// Logins that one command stores. It rewrites the row of each account.
+pub(crate) const NOTED_LOGINS_MAX_COUNT: usize = 100;

@@ -24,6 +24,7 @@ use super::login_history::RepeatedLogins;
 use super::login_throttle::LoginThrottle;
 use super::password_cache::Confirmed;
 use super::principal::{Principal, TokenOwner};
+use super::recent_logins::RecentLogins;
 use super::registry_cache::RegistryCache;
 use super::secret_box::SecretBox;
 use crate::limits::{FRESH_LOGIN_MAX_S, PASSWORD_MAX_BYTES};
@@ -78,6 +79,8 @@ pub struct Login {
     /// Activities of the groups of the process, which take the logins to their associations.
     pub(super) histories: Arc<LocalGroups<ActivityBuffer>>,
     pub(super) repeated: Arc<RepeatedLogins>,
+    /// Logins whose time the registry does not have yet.
+    pub recent_logins: Arc<RecentLogins>,
     lifetime_s: u64,
     /// Hash of a random password, checked for unknown names so that they take as long as wrong passwords.
     pub(super) decoy: String,
@@ -108,6 +111,7 @@ impl Login {
             activities: Arc::default(),
             histories: Arc::default(),
             repeated: Arc::default(),
+            recent_logins: Arc::default(),
             lifetime_s,
             decoy,
         }))
@@ -128,6 +132,7 @@ impl Login {
             activities: Arc::default(),
             histories: Arc::clone(&self.histories),
             repeated: Arc::clone(&self.repeated),
+            recent_logins: Arc::clone(&self.recent_logins),
             lifetime_s: self.lifetime_s,
             decoy: self.decoy.clone(),
         })
@@ -173,7 +178,7 @@ impl Login {
             let detail = "the API user has expired, or it or its association is disabled";
             return Err(Error::Unauthorized(detail.to_owned()));
         }
-        self.new_token(&registry, TokenOwner::User(user), false)
+        self.new_token(&registry, TokenOwner::User(user), None)
     }
 
     /// Returns a token for an account that has logged in.
@@ -183,7 +188,7 @@ impl Login {
     /// [`Error::Unauthorized`] if the account was deleted meanwhile.
     pub fn account_token(&self, account: &AccountPrincipal) -> Result<AccessToken, Error> {
         let registry = self.registry.current();
-        self.new_token(&registry, owner_of(&registry, account)?, account.is_app_password)
+        self.new_token(&registry, owner_of(&registry, account)?, account.app_password)
     }
 
     /// Returns a token for a person who has authenticated at a provider at a time, or else an unknown one.
@@ -214,8 +219,10 @@ impl Login {
         let registry = self.registry.current();
         let owner = owner_of(&registry, account)?;
         Ok(Principal {
-            scopes: owner.scopes_of_login(account.is_app_password),
-            is_app_password: account.is_app_password,
+            scopes: owner.scopes_of_login(account.app_password.is_some()),
+            is_app_password: account.app_password.is_some(),
+            app_password: account.app_password,
+            owner_ends_s: owner.login_ends_s(account.app_password),
             ..Principal::of(owner, clock::now_s())?
         })
     }
@@ -246,7 +253,7 @@ impl Login {
         let name = (principal.access_key.as_str(), principal.account);
         let owner = TokenOwner::find(&registry, principal.association, name, principal.version + 1)?;
         self.renew(&Principal {
-            scopes: owner.scopes_of_login(principal.is_app_password),
+            scopes: owner.scopes_of_token(principal.is_app_password),
             version: owner.version(),
             ..principal.clone()
         })
@@ -262,17 +269,13 @@ impl Login {
         &self,
         registry: &Registry,
         owner: TokenOwner<'_>,
-        is_app_password: bool,
+        app_password: Option<Uuid>,
     ) -> Result<AccessToken, Error> {
         let now_s = clock::now_s();
-        let lifetime_s = self.lifetime_s.min(owner.ends_s().saturating_sub(now_s));
-        let token = jwt::sign(
-            registry,
-            &self.secrets,
-            (owner, is_app_password),
-            now_s,
-            lifetime_s,
-        );
+        let lifetime_s = self
+            .lifetime_s
+            .min(owner.login_ends_s(app_password).saturating_sub(now_s));
+        let token = jwt::sign(registry, &self.secrets, (owner, app_password), now_s, lifetime_s);
         Ok(AccessToken {
             token: token.map_err(Error::Internal)?,
             expires_in: lifetime_s,

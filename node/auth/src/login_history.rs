@@ -127,6 +127,13 @@ impl Login {
             LoginMethod::Basic | LoginMethod::External => {}
             _ => metrics::logged_in(attempt.via, None),
         }
+        let registry = self.registry.current();
+        if let Some(account) = event
+            .account
+            .and_then(|id| registry.account(event.association, id))
+        {
+            self.recent_logins.note(account, None);
+        }
         let facts = event.facts.to_string();
         let activity = event.activity(ActivityKind::LoginSucceeded, &facts);
         match self.local_history(event.association) {
@@ -240,7 +247,8 @@ impl Login {
             LoginName::Account(login) => {
                 let account = registry.lookup(login).map(|found| found.account);
                 // Another association must not learn what strangers type, which may be a password.
-                let named = || registry.parse_login(login).0.filter(|_| login.contains('@'));
+                let (named, username) = registry.parse_login(login);
+                let named = || named.filter(|_| username != login);
                 let association = account.as_ref().map(|account| account.association).or_else(named);
                 (association, account, "account", login)
             }

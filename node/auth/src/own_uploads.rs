@@ -1,7 +1,9 @@
-//! Uploads of a session, which a write-only account sees for as long as the session lasts.
+//! Uploads of a session, which its account sees until the session ends, even without `list`.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
+use filegrid_common::registry::{AccountView, Right, Rights};
 use filegrid_tree::DirId;
 use parking_lot::{Mutex, MutexGuard};
 
@@ -20,6 +22,16 @@ struct Created {
 }
 
 impl OwnUploads {
+    /// Returns an empty list if an account may create entries somewhere without having all rights on them.
+    #[must_use]
+    pub fn for_view(view: Option<&AccountView>) -> Option<Arc<Self>> {
+        let creates = |rights: Rights| rights.has(Right::Upload) || rights.has(Right::Mkdir);
+        let mut rights = view?.places().map(|place| place.rights);
+        rights
+            .any(|rights| creates(rights) && rights != Rights::ALL)
+            .then(Arc::default)
+    }
+
     /// Adds a file by its version.
     pub fn add_file(&self, version: u64) {
         add(&mut self.created().files, version);

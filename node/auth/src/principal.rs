@@ -1,9 +1,13 @@
 //! Authenticated callers, and the rights that the registry grants them.
 
+use std::sync::Arc;
+
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::error_code::{ErrorCode, ErrorFacts};
-use filegrid_common::registry::{Access, Account, ApiUser, Registry, Scope, Scopes};
+use filegrid_common::registry::{
+    ASSOCIATION_OWNER, Account, AccountView, ApiUser, Registry, Right, Rights, Scope, Scopes,
+};
 use filegrid_tree::{Actor, AssociationId, TreePath};
 use uuid::Uuid;
 
@@ -54,8 +58,6 @@ impl<'r> TokenOwner<'r> {
         association: AssociationId,
         (name, account): (&str, Option<u64>),
     ) -> Option<Self> {
-        let tenant = registry.association_state(association);
-        let is_enabled = tenant.is_some_and(|tenant| tenant.association().enabled);
         let owner = match account {
             None => registry
                 .user(association, name)
@@ -67,7 +69,7 @@ impl<'r> TokenOwner<'r> {
                     .is_some_and(|account| account.is_active(clock::now_ms()) && !has_left(registry, account))
             }),
         };
-        owner.filter(|_| is_enabled)
+        owner.filter(|_| is_enabled(registry, association))
     }
 
     pub(super) fn association(self) -> AssociationId {
@@ -114,7 +116,7 @@ impl<'r> TokenOwner<'r> {
             Self::User(user) => user.scopes,
             Self::Account { account, .. } if account.logins.must_enrol() => Scopes::default(),
             Self::Account { account, may_share } => {
-                let scopes = account.access.token_scopes().or(account.logins.scopes);
+                let scopes = account.token_scopes().or(account.logins.scopes);
                 if may_share {
                     scopes.with(Scope::ShareManage)
                 } else {
@@ -127,9 +129,9 @@ impl<'r> TokenOwner<'r> {
     /// Returns the scopes of a login. Programs store app passwords, so these manage nothing.
     pub(super) fn scopes_of_login(self, is_app_password: bool) -> Scopes {
         match self {
-            Self::Account { account, .. } if is_app_password => self
-                .scopes()
-                .and(account.access.token_scopes().with(Scope::ShareManage)),
+            Self::Account { account, .. } if is_app_password => {
+                self.scopes().and(account.token_scopes().with(Scope::ShareManage))
+            }
             Self::User(_) | Self::Account { .. } => self.scopes(),
         }
     }
@@ -141,8 +143,32 @@ impl<'r> TokenOwner<'r> {
         }
     }
 
-    fn is_write_only(self) -> bool {
-        matches!(self, Self::Account { account, .. } if account.access == Access::WriteOnly)
+    /// Returns the scopes of a new token: none while its owner must choose another password.
+    pub(super) fn scopes_of_token(self, is_app_password: bool) -> Scopes {
+        match self {
+            Self::Account { account, .. } if account.logins.must_change_password && !is_app_password => {
+                Scopes::default()
+            }
+            Self::User(_) | Self::Account { .. } => self.scopes_of_login(is_app_password),
+        }
+    }
+
+    /// Returns the time at which the logins by an app password end, in Unix seconds.
+    pub(super) fn login_ends_s(self, app_password: Option<Uuid>) -> u64 {
+        let (Self::Account { account, .. }, Some(id)) = (self, app_password) else {
+            return self.ends_s();
+        };
+        let found = account.logins.app_passwords.iter().find(|known| known.id == id);
+        let end_ms = found.map_or(Some(0), |known| known.expires_at);
+        let end_s = end_ms.map_or(u64::MAX, |end_ms| u64::try_from(end_ms / 1000).unwrap_or(0));
+        self.ends_s().min(end_s)
+    }
+
+    fn view(self) -> Result<Option<Arc<AccountView>>, Error> {
+        match self {
+            Self::User(_) => Ok(None),
+            Self::Account { account, .. } => partial_view(account),
+        }
     }
 
     fn creates_parents(self) -> bool {
@@ -172,12 +198,14 @@ pub struct Principal {
     pub scopes: Scopes,
     /// Directory that the API user or account is limited to.
     pub root: TreePath,
-    /// True if uploads may only create new files.
-    pub is_write_only: bool,
+    /// Folders and rights of an account; `None` if the scopes alone describe its rights.
+    pub view: Option<Arc<AccountView>>,
     /// True for an account whose uploads create their missing directories.
     pub create_parents: bool,
     /// True if the login was by an app password.
     pub(super) is_app_password: bool,
+    /// ID of that app password, which tokens of version 0.3 lack.
+    pub(super) app_password: Option<Uuid>,
     /// True if the owner was given the scope for share links, which other accounts have only for their own.
     pub(super) has_share_scope: bool,
     /// Version of the secret or the account.
@@ -186,7 +214,7 @@ pub struct Principal {
     pub(super) login: Option<Uuid>,
     /// Time of the login, in Unix seconds.
     pub(super) login_s: u64,
-    /// Time at which the API user or account expires, in Unix seconds.
+    /// Time at which the API user, account or app password expires, in Unix seconds.
     pub(super) owner_ends_s: u64,
     pub(super) expires_s: u64,
     /// Version of the registry in which it was verified; 0 if that is unknown.
@@ -194,16 +222,75 @@ pub struct Principal {
 }
 
 impl Principal {
-    /// Checks that the user has a scope.
+    /// Checks that the user has a scope. A file scope must hold on everything below the root, for jobs.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Forbidden`], which names the scope or the right.
+    pub fn require(&self, scope: Scope) -> Result<(), Error> {
+        self.require_below(self.root.as_str(), scope)
+    }
+
+    /// Works like [`Principal::require`] for a directory of the tree that the user reaches.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Principal::require`].
+    pub fn require_below(&self, directory: &str, scope: Scope) -> Result<(), Error> {
+        self.require_somewhere(scope)?;
+        let view = self.view.as_deref();
+        match view.and_then(|view| right_missing_below(view, directory, &[scope])) {
+            None => Ok(()),
+            Some(right) => Err(Error::Forbidden(format!(
+                "this needs the right {} on a whole directory, and your rights or folders limit a part of it",
+                right.name()
+            ))),
+        }
+    }
+
+    /// Checks that the user has a scope, for a caller that checks the rights at each path itself.
     ///
     /// # Errors
     ///
     /// [`Error::Forbidden`], which names the scope.
-    pub fn require(&self, scope: Scope) -> Result<(), Error> {
+    pub fn require_somewhere(&self, scope: Scope) -> Result<(), Error> {
         if self.scopes.has(scope) {
             Ok(())
         } else {
             Err(missing_scope(scope))
+        }
+    }
+
+    /// Returns true if the user has the rights that a link with these scopes passes on for a tree path.
+    ///
+    /// A link to a directory with folders gives what the user may do in each of them.
+    #[must_use]
+    pub fn may_delegate(&self, path: &TreePath, scopes: Scopes) -> bool {
+        let Some(view) = &self.view else {
+            return path.starts_with(&self.root);
+        };
+        let passed = Rights::of(&[Right::List, Right::Download, Right::Upload]);
+        view.place_of(path.as_str()).is_some()
+            && view
+                .rights_within(path)
+                .contains(Rights::of_scopes(scopes).and(passed))
+    }
+
+    /// Returns the tree path for one that the user names; `None` if a folder shows that entry elsewhere.
+    #[must_use]
+    pub fn locate(&self, named: &TreePath) -> Option<TreePath> {
+        match &self.view {
+            Some(view) => view.locate(named),
+            None => Some(self.root.join(named)),
+        }
+    }
+
+    /// Returns a path of the tree as the user sees it; `None` if the user does not reach it.
+    #[must_use]
+    pub fn name_of(&self, path: &TreePath) -> Option<TreePath> {
+        match &self.view {
+            Some(view) => view.name_of(path),
+            None => path.strip_prefix(&self.root),
         }
     }
 
@@ -322,9 +409,10 @@ impl Principal {
             account: owner.account(),
             scopes: owner.scopes(),
             root: owner.root()?,
-            is_write_only: owner.is_write_only(),
+            view: owner.view()?,
             create_parents: owner.creates_parents(),
             is_app_password: false,
+            app_password: None,
             has_share_scope: owner.sees_all_shares(),
             version: owner.version(),
             login: None,
@@ -357,6 +445,21 @@ impl Principal {
     }
 }
 
+/// Returns the view of an account, unless its scopes alone describe its rights.
+pub(super) fn partial_view(account: &Account) -> Result<Option<Arc<AccountView>>, Error> {
+    let view = account.has_partial_rights().then(|| account.view()).transpose();
+    let view =
+        view.map_err(|error| Error::Internal(format!("the registry has an invalid account: {error}")))?;
+    Ok(view.map(Arc::new))
+}
+
+/// Returns a right of some scopes that an account lacks somewhere below a directory of the tree.
+pub(super) fn right_missing_below(view: &AccountView, directory: &str, scopes: &[Scope]) -> Option<Right> {
+    let granted = view.rights_below(directory);
+    let mut needed = Rights::of_scopes(Scopes::of(scopes)).iter();
+    needed.find(|right| !granted.has(*right))
+}
+
 /// Returns the error for a user without a scope.
 #[must_use]
 pub fn missing_scope(scope: Scope) -> Error {
@@ -381,16 +484,44 @@ pub fn rights_of_creator(
     scopes: Scopes,
     paths: &[TreePath],
 ) -> Result<Principal, Error> {
-    let owner = TokenOwner::find_enabled(registry, association, name);
+    let of_association = (name == (ASSOCIATION_OWNER, None)).then(|| association_user(association));
+    let owner = match &of_association {
+        Some(user) => is_enabled(registry, association).then_some(TokenOwner::User(user)),
+        None => TokenOwner::find_enabled(registry, association, name),
+    };
     if let Some(owner) = owner.filter(|owner| owner.scopes().and(scopes) == scopes) {
         let rights = Principal::of(owner, clock::now_s())?;
-        if paths.iter().all(|path| path.starts_with(&rights.root)) {
+        if paths.iter().all(|path| rights.may_delegate(path, scopes)) {
             return Ok(rights);
         }
     }
     Err(Error::Forbidden(
         "the API user or account that began this no longer has the right to it".to_owned(),
     ))
+}
+
+fn is_enabled(registry: &Registry, association: AssociationId) -> bool {
+    let tenant = registry.association_state(association);
+    tenant.is_some_and(|tenant| tenant.association().enabled)
+}
+
+/// Returns the user for which the links of an association's own webhooks act. Nobody can log in as it.
+fn association_user(association: AssociationId) -> ApiUser {
+    ApiUser {
+        association,
+        access_key: ASSOCIATION_OWNER.to_owned(),
+        secret_hash: String::new(),
+        secret_version: 0,
+        scopes: Scopes::of(&[Scope::FileRead]),
+        root: "/".to_owned(),
+        description: String::new(),
+        enabled: true,
+        expires_at: None,
+        created_at: None,
+        created_by: None,
+        guards: None,
+        creator_account: None,
+    }
 }
 
 /// Refuses a login that a logout has ended.

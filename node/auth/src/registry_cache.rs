@@ -311,7 +311,7 @@ impl RegistryCache {
     /// # Errors
     ///
     /// [`Error::Unavailable`].
-    pub(crate) fn check_contact(&self) -> Result<(), Error> {
+    pub fn check_contact(&self) -> Result<(), Error> {
         if self.is_cut_off() {
             return Err(Error::Unavailable {
                 detail: "this node has lost contact to the metadata cluster and accepts no logins".to_owned(),

@@ -8,7 +8,7 @@ use filegrid_base::error::Error;
 use filegrid_base::fair_queue::Party;
 use filegrid_common::credentials::{self, UserKeys, new_user};
 use filegrid_common::registry::{
-    Author, Outcome, Registry, RegistryCommand, Resource, Scopes, stored_creator,
+    Author, Guards, Outcome, Registry, RegistryCommand, Resource, Scopes, stored_creator,
 };
 use filegrid_tree::AssociationId;
 use futures::future::BoxFuture;
@@ -205,12 +205,13 @@ impl RegistryWriter {
         scopes: Scopes,
         root: &str,
         description: &str,
-        expires_at: Option<i64>,
+        (expires_at, guards): (Option<i64>, Option<Box<Guards>>),
         author: Author,
     ) -> Result<UserKeys, Error> {
         let created = new_user(association, scopes, root, description, expires_at);
         let (mut command, keys) = created.map_err(Error::Internal)?;
         if let RegistryCommand::CreateUser { user, .. } = &mut command {
+            user.guards = guards;
             user.created_by = match author.actor.as_str() {
                 "operator" => stored_creator(&author.name),
                 _ => Some(author.name.clone()),
@@ -228,9 +229,13 @@ impl RegistryWriter {
         &self,
         association: AssociationId,
         access_key: &str,
+        guards: Option<Box<Guards>>,
         author: Author,
     ) -> Result<String, Error> {
-        let (command, keys) = credentials::rotate(association, access_key).map_err(Error::Internal)?;
+        let (mut command, keys) = credentials::rotate(association, access_key).map_err(Error::Internal)?;
+        if let RegistryCommand::UpdateUser { change, .. } = &mut command {
+            change.guards = guards;
+        }
         self.submit_by(author, command).await.map(|_| keys.secret_key)
     }
 

@@ -91,7 +91,7 @@ impl Login {
             .logins
             .totp
             .as_ref()
-            .filter(|_| !principal.is_app_password)
+            .filter(|_| principal.app_password.is_none())
         else {
             return Ok(principal);
         };

@@ -47,6 +47,7 @@ fn world(lifetime_s: u64) -> World {
 /// Returns an account with the password `secret`.
 fn new_account(username: &str, rsa_key: Option<&str>) -> NewAccount {
     NewAccount {
+        file_rights: Default::default(),
         username: username.to_owned(),
         access: filegrid_common::registry::Access::ReadOnly,
         chroot: "/in".to_owned(),
@@ -323,7 +324,7 @@ fn check_token(registry: &Registry, keys: &UserKeys, secrets: &SecretBox) {
     let token = jwt::sign(
         registry,
         secrets,
-        (principal::TokenOwner::User(user), false),
+        (principal::TokenOwner::User(user), None),
         10,
         900,
     )

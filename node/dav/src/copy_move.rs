@@ -22,10 +22,7 @@ struct Transfer {
 
 impl DavRequest<'_> {
     pub(super) async fn move_entry(&self, exchange: &mut Exchange) -> Result<(), Error> {
-        // A write-only account may rename its own uploads.
-        if !self.files.is_write_only() {
-            self.files.require(Scope::FileRename)?;
-        }
+        self.files.require_upfront(Scope::FileRename)?;
         let transfer = self.check_transfer(exchange).await?;
         self.check_locks(&self.path, LockedUse::Remove).await?;
         let (from, to) = (self.path.clone(), transfer.to.clone());
@@ -91,9 +88,8 @@ impl DavRequest<'_> {
             let detail = "the Destination of a file must not end with a slash: add the name of the file";
             return Err(Error::Conflict(detail.to_owned()));
         }
-        // A write-only account may replace its recent uploads.
-        if old.is_some() && !self.files.is_write_only() {
-            self.files.require(Scope::FileDelete)?;
+        if old.is_some() {
+            self.files.require_upfront(Scope::FileDelete)?;
         }
         self.check_locks(&to, LockedUse::Replace).await?;
         Ok(Transfer {

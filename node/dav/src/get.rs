@@ -2,6 +2,7 @@
 
 use filegrid_auth::Scope;
 use filegrid_base::error::Error;
+use filegrid_files::Right;
 use filegrid_http::conditional::file_etag;
 use filegrid_http::download::{PRIVATE_CACHE, reply_with_file};
 use filegrid_http::exchange::{BodyLength, Exchange};
@@ -15,13 +16,14 @@ use super::xml::push_escaped;
 
 impl DavRequest<'_> {
     pub(super) async fn get(&self, exchange: &mut Exchange) -> Result<(), Error> {
-        let is_write_only = self.files.is_write_only();
-        if !is_write_only {
-            self.files.require_any(&[Scope::FileRead, Scope::FileList])?;
+        if !self.files.has(Scope::FileList) {
+            self.files.require_upfront(Scope::FileRead)?;
         }
+        let may_only_check =
+            self.files.account().is_some() && !self.files.has_right(Right::Download, &self.path);
         match self.files.row(&self.path)? {
             // Clients check the length of their upload.
-            Some(Row::File(row)) if is_write_only && exchange.head().method() == "HEAD" => {
+            Some(Row::File(row)) if may_only_check && exchange.head().method() == "HEAD" => {
                 let head = self.head(exchange, 200).field("Cache-Control", PRIVATE_CACHE);
                 let head = head.field("ETag", &file_etag(row.version, row.size));
                 exchange.start(head, BodyLength::Exact(row.size)).await?;
@@ -55,7 +57,7 @@ impl DavRequest<'_> {
             exchange.start(head, BodyLength::Chunked).await?;
             return exchange.finish().await;
         }
-        let mut walk = self.files.walk(directory, None)?;
+        let mut walk = self.files.walk(&self.path, directory, None)?;
         let mut page = LongResponse::new(head, "<!DOCTYPE html>\n<title>".to_owned(), "</ul>\n");
         push_escaped(self.named.as_str(), page.text());
         page.text().push_str("</title>\n<ul>\n");

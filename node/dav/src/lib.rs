@@ -41,7 +41,7 @@ use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{self, Party};
 use filegrid_base::metrics::ClientProtocol;
 use filegrid_cluster::relay::NodeConnectionPool;
-use filegrid_files::{ChangeId, Gate, Grant, LockedUse, UserFiles, hide_root, lock_id};
+use filegrid_files::{ChangeId, Gate, Grant, LockedUse, PathMask, Right, UserFiles, lock_id};
 use filegrid_http::exchange::{Exchange, RequestHead, Response, ResponseHead};
 use filegrid_http::{problem, relay};
 use filegrid_tree::{Command, Condition, Protocol, Row, TreeError, TreePath};
@@ -114,25 +114,25 @@ impl DavService {
             let head = cors(exchange, ResponseHead::new(207));
             return propfind::list_host(head, depth).finish(exchange).await;
         }
-        let mut root = TreePath::root();
-        match self.handle(exchange, principal, cors, &mut root).await {
+        let mut mask = PathMask::default();
+        match self.handle(exchange, principal, cors, &mut mask).await {
             Ok(()) => Ok(()),
-            Err(error) => send_error(exchange, hide_root(error, &root), cors).await,
+            Err(error) => send_error(exchange, mask.hide(error), cors).await,
         }
     }
 
-    /// Handles a request. Sets the root of the user, which must not appear in errors.
+    /// Handles a request. Sets the mask for the paths that must not appear in errors.
     async fn handle(
         &self,
         exchange: &mut Exchange,
         principal: Result<Rc<Principal>, Error>,
         cors: AddCors<'_>,
-        root: &mut TreePath,
+        mask: &mut PathMask,
     ) -> Result<(), Error> {
         let user = DavUser::authenticate(exchange, &self.login, principal).await?;
         let principal = &user.principal;
         let association = principal.association;
-        root.clone_from(&principal.root);
+        *mask = PathMask::from(&**principal);
         if let Some(node) = relay::remote_home(self.login.registry(), exchange, association).await? {
             return relay::relay_request(&self.links, node, exchange).await;
         }
@@ -193,7 +193,7 @@ impl DavRequest<'_> {
             return Err(Error::UnsupportedMedia("MKCOL accepts no body".to_owned()));
         }
         if !self.files.is_free(&self.path)? {
-            let is_dir = self.path == *self.files.root()
+            let is_dir = self.files.always_exists(&self.path)
                 || matches!(self.files.visible_row(&self.path)?, Some(Row::Dir(_)));
             let detail = if is_dir {
                 "this directory exists already"
@@ -214,9 +214,9 @@ impl DavRequest<'_> {
     }
 
     async fn delete(&self, exchange: &mut Exchange) -> Result<(), Error> {
-        // A write-only account may delete its recent uploads.
-        if !self.files.is_write_only() || self.files.visible_row(&self.path)?.is_none() {
-            self.files.require(Scope::FileDelete)?;
+        self.files.require_upfront(Scope::FileDelete)?;
+        if self.files.visible_row(&self.path)?.is_none() {
+            self.files.require_right(Right::Delete, &self.path)?;
         }
         self.files.check_not_root(&self.path)?;
         let row = self.files.visible_row(&self.path)?;

@@ -54,7 +54,7 @@ impl DavRequest<'_> {
     ) -> Result<(), Error> {
         let mut body = document("prop");
         body.push_str("<D:lockdiscovery>");
-        write_lock(lock, self.files.root(), clock::now_ms(), &mut body);
+        write_lock(lock, &self.files, clock::now_ms(), &mut body);
         body.push_str("</D:lockdiscovery></D:prop>");
         let head = head.field("Content-Type", XML_TYPE);
         let body = Cow::Owned(body.into_bytes());

@@ -2,7 +2,7 @@
 
 use filegrid_base::error::Error;
 use filegrid_common::calendar::rfc3339;
-use filegrid_files::{AssociationLocks, Lock, UserSpace};
+use filegrid_files::{AssociationLocks, Lock, UserFiles, UserSpace};
 use filegrid_http::conditional::file_etag;
 use filegrid_http::content_headers::media_type;
 use filegrid_http::problem::reason;
@@ -189,6 +189,13 @@ impl RequestedProperties {
         matches!(self, Self::Some(properties) if properties.iter().any(is_space))
     }
 
+    /// Leaves the checksums out of the response.
+    pub(super) fn drop_checksums(&mut self) {
+        if let Self::Some(properties) = self {
+            properties.retain(|property| *property != NamedProperty::Checksums);
+        }
+    }
+
     /// Sets the values of the properties with the space of the user.
     pub(super) fn set_space(&mut self, space: &UserSpace) {
         if let Self::Some(properties) = self {
@@ -213,7 +220,7 @@ pub(super) struct Entry<'a> {
 pub(super) struct ShownLocks<'a> {
     pub(super) locks: &'a AssociationLocks,
     /// Root of the user in the tree of the association.
-    pub(super) root: &'a TreePath,
+    pub(super) files: &'a UserFiles,
     /// Path of the first listed entry, as the client spells it and in the tree.
     pub(super) top: (&'a str, &'a TreePath),
     pub(super) now_ms: i64,
@@ -222,25 +229,23 @@ pub(super) struct ShownLocks<'a> {
 impl ShownLocks<'_> {
     /// Appends the locks that apply to an entry.
     fn write_all(&self, entry: &Entry<'_>, out: &mut String) {
-        if self.locks.is_empty() {
-            return;
-        }
         let below = entry.path.strip_prefix(self.top.0).unwrap_or_default();
-        let path = self.top.1.join(&TreePath::from_walk(below));
-        let write = |lock: &Lock| write_lock(lock, self.root, self.now_ms, out);
+        let Ok(path) = self.files.join(self.top.1, &TreePath::from_walk(below)) else {
+            return;
+        };
+        let write = |lock: &Lock| write_lock(lock, self.files, self.now_ms, out);
         self.locks
             .list(&path, entry.row.map(RowRef::created_at), self.now_ms, write);
     }
 }
 
 /// Appends a lock as `DAV:activelock`, for a user with this root.
-pub(super) fn write_lock(lock: &Lock, root: &TreePath, now_ms: i64, out: &mut String) {
+pub(super) fn write_lock(lock: &Lock, files: &UserFiles, now_ms: i64, out: &mut String) {
     let scope = if lock.is_shared { "shared" } else { "exclusive" };
     let depth = if lock.is_deep { "infinity" } else { "0" };
     let seconds = (lock.expires_ms - now_ms).max(0) / 1000;
     // A directory above the root of the user stays hidden.
-    let path = TreePath::from_walk(&lock.path).strip_prefix(root);
-    let root = href(&path.unwrap_or_default().to_string(), lock.is_dir);
+    let root = href(&files.shown_text(&lock.path), lock.is_dir);
     push_parts(
         &[
             "<D:activelock><D:locktype><D:write/></D:locktype><D:lockscope><D:",
@@ -271,7 +276,12 @@ impl Entry<'_> {
     }
 
     /// Appends a response with the requested properties.
-    pub(super) fn write(&self, requested: &RequestedProperties, locks: &ShownLocks<'_>, out: &mut String) {
+    pub(super) fn write(
+        &self,
+        requested: &RequestedProperties,
+        locks: Option<&ShownLocks<'_>>,
+        out: &mut String,
+    ) {
         out.push_str("<D:response><D:href>");
         out.push_str(&href(self.path, self.is_dir()));
         out.push_str("</D:href>");
@@ -347,7 +357,7 @@ impl Entry<'_> {
     }
 
     /// Appends a property. Returns false if the entry does not have it.
-    fn write_live(&self, property: LiveProperty, locks: &ShownLocks<'_>, out: &mut String) -> bool {
+    fn write_live(&self, property: LiveProperty, locks: Option<&ShownLocks<'_>>, out: &mut String) -> bool {
         if self.is_dir() && property.is_of_files() {
             return false;
         }
@@ -372,7 +382,7 @@ impl Entry<'_> {
                 }
             }
             LiveProperty::SupportedLock => out.push_str(SUPPORTED_LOCKS),
-            LiveProperty::LockDiscovery => locks.write_all(self, out),
+            LiveProperty::LockDiscovery => locks.into_iter().for_each(|locks| locks.write_all(self, out)),
         }
         push_parts(&["</D:", property.name(), ">"], out);
         true
@@ -440,12 +450,6 @@ mod tests {
             path,
             row: Some(&row),
         };
-        let locks = ShownLocks {
-            locks: &AssociationLocks::default(),
-            root: &TreePath::root(),
-            top: ("", &TreePath::root()),
-            now_ms: 0,
-        };
         let mut out = document("multistatus");
         let mut requested = RequestedProperties::parse(body.as_bytes()).unwrap();
         requested.set_space(&UserSpace {
@@ -456,7 +460,7 @@ mod tests {
             used_files: 0,
             free_files: None,
         });
-        entry.write(&requested, &locks, &mut out);
+        entry.write(&requested, None, &mut out);
         out.push_str("</D:multistatus>");
         // Each response must be well-formed.
         let parsed = Element::parse(out.as_bytes()).unwrap();

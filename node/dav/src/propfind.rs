@@ -33,7 +33,8 @@ pub(super) fn list_host(head: ResponseHead, depth: Depth) -> LongResponse {
 /// Listing that is being written.
 struct Listing<'a> {
     requested: &'a RequestedProperties,
-    locks: ShownLocks<'a>,
+    /// `None` if the association has no lock.
+    locks: Option<ShownLocks<'a>>,
     /// Path of the first entry, as the client spells it; empty for its root.
     top: &'a str,
     response: LongResponse,
@@ -43,17 +44,14 @@ impl Listing<'_> {
     /// Adds an entry. Returns `Break` if the response should be sent before the next one.
     fn add(&mut self, path: &str, row: Option<&RowRef<'_>>) -> ControlFlow<()> {
         let entry = Entry { path, row };
-        entry.write(self.requested, &self.locks, self.response.text());
+        entry.write(self.requested, self.locks.as_ref(), self.response.text());
         self.response.flow()
     }
 }
 
 impl DavRequest<'_> {
     pub(super) async fn propfind(&self, exchange: &mut Exchange) -> Result<(), Error> {
-        // A write-only account sees directories and its own uploads. Clients would not upload without them.
-        if !self.files.is_write_only() {
-            self.files.require(Scope::FileList)?;
-        }
+        self.files.require_upfront(Scope::FileList)?;
         let depth = Depth::of(exchange.head())?;
         let body = exchange.read_body(REQUEST_BODY_MAX_BYTES).await?;
         let mut requested = RequestedProperties::parse(&body)?;
@@ -63,15 +61,20 @@ impl DavRequest<'_> {
         let locks = self.files.locks(&self.path, depth == Depth::Infinity).await?;
         let snapshot = self.files.snapshot();
         let row = snapshot.row(&self.path)?;
+        if let Some(Row::File(file)) = &row
+            && !self.files.shows_checksums(&self.path, file)
+        {
+            requested.drop_checksums();
+        }
         let top = self.named.as_str().trim_end_matches('/');
         let mut listing = Listing {
             requested: &requested,
-            locks: ShownLocks {
+            locks: (!locks.is_empty()).then(|| ShownLocks {
                 locks: &locks,
-                root: self.files.root(),
+                files: &self.files,
                 top: (top, &self.path),
                 now_ms: clock::now_ms(),
-            },
+            }),
             top,
             response: LongResponse::multistatus(self.head(exchange, 207)),
         };
@@ -79,12 +82,12 @@ impl DavRequest<'_> {
         let own = bytes.as_deref().map(RowRef::new).transpose()?;
         // The next step sends the response if it is long.
         let _ = listing.add(top, own.as_ref());
-        if let Some(Row::Dir(row)) = row {
-            match depth {
-                Depth::Zero => {}
-                Depth::One => self.list(exchange, &snapshot, row.id, &mut listing).await?,
-                Depth::Infinity => self.list_all(exchange, &snapshot, &mut listing).await?,
-            }
+        let directory = own.as_ref().and_then(RowRef::directory);
+        match depth {
+            Depth::Zero => {}
+            _ if matches!(row, Some(Row::File(_))) => {}
+            Depth::One => self.list(exchange, &snapshot, directory, &mut listing).await?,
+            Depth::Infinity => self.list_all(exchange, &snapshot, &mut listing).await?,
         }
         listing.response.finish(exchange).await
     }
@@ -94,10 +97,10 @@ impl DavRequest<'_> {
         &self,
         exchange: &mut Exchange,
         snapshot: &Snapshot,
-        directory: DirId,
+        directory: Option<DirId>,
         listing: &mut Listing<'_>,
     ) -> Result<(), Error> {
-        let mut walk = snapshot.walk(Some(directory), None)?;
+        let mut walk = snapshot.walk(&self.path, directory, None)?;
         while !walk.is_at_end() {
             walk.step(&mut |name, row| {
                 let path = format!("{}/{name}", listing.top);
@@ -116,7 +119,11 @@ impl DavRequest<'_> {
         snapshot: &Snapshot,
         listing: &mut Listing<'_>,
     ) -> Result<(), Error> {
-        let top_bytes = self.path.as_str().trim_end_matches('/').len();
+        let top_bytes = self
+            .files
+            .shown_text(self.path.as_str())
+            .trim_end_matches('/')
+            .len();
         let mut walk = snapshot.walk_below(&self.path)?;
         let (mut left, mut is_complete) = (DAV_DEEP_LIST_MAX_COUNT, true);
         while is_complete && !walk.is_at_end() {

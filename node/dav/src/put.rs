@@ -2,6 +2,7 @@
 
 use filegrid_auth::Scope;
 use filegrid_base::error::Error;
+use filegrid_files::Right;
 use filegrid_files::{INLINE_MAX_BYTES, LockedUse};
 use filegrid_http::exchange::{Exchange, RequestHead};
 use filegrid_http::upload_body::receive_body;
@@ -20,7 +21,10 @@ const MOUNTING_CLIENTS: [&str; 4] = [
 
 impl DavRequest<'_> {
     pub(super) async fn put(&self, exchange: &mut Exchange) -> Result<(), Error> {
-        if self.files.is_write_only() && exchange.head().header("if-none-match").is_none() {
+        if !self.files.has_right(Right::Overwrite, &self.path)
+            && self.files.has_right(Right::Upload, &self.path)
+            && exchange.head().header("if-none-match").is_none()
+        {
             self.check_locks(&self.path, LockedUse::Write).await?;
             self.files.discard_leftover(&self.path).await?;
         }
@@ -83,7 +87,7 @@ impl DavRequest<'_> {
             return Err(Error::UnsupportedEncoding(encoding.to_owned()));
         }
         let row = self.files.visible_row(&self.path)?;
-        if self.path == *self.files.root() || matches!(row, Some(Row::Dir(_))) {
+        if self.files.always_exists(&self.path) || matches!(row, Some(Row::Dir(_))) {
             return Err(wrong_entry(
                 "this is a directory: add the name of the file to the URL",
                 true,
@@ -93,7 +97,7 @@ impl DavRequest<'_> {
         let is_short = exchange
             .body_remaining()
             .is_some_and(|bytes| bytes <= INLINE_MAX_BYTES as u64);
-        if !is_short || self.files.is_write_only() {
+        if !is_short || !self.files.has_right(Right::Overwrite, &self.path) {
             let must_be_new = exchange.head().header("if-none-match").map(<[u8]>::trim_ascii) == Some(b"*");
             match self.files.check_target(&self.path) {
                 Err(Error::Conflict(_)) if must_be_new && !self.files.is_free(&self.path)? => {

@@ -6,6 +6,7 @@ use filegrid_auth::Scope;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::error_code::ErrorCode;
+use filegrid_common::registry::Right;
 use filegrid_store::limits::{FILE_EXTENTS_MAX_COUNT, UPLOAD_PARTS_MAX_COUNT};
 use filegrid_store::{
     ChangeId, InlineBlob, OpenUpload, PinSet, QuotaLimit, StoreError, UploadCommand, UploadInfo, UploadOp,
@@ -78,10 +79,12 @@ impl UserFiles {
     pub fn create_upload(&self, new: NewUpload) -> Result<ActiveUpload, Error> {
         self.require(Scope::FileCreate)?;
         if let Some(path) = &new.path {
-            self.check_inside(path)?;
-            self.check_not_root(path)?;
-            self.check_name(path)?;
+            self.check_new_file(path)?;
         }
+        let may_overwrite = new
+            .path
+            .as_ref()
+            .is_none_or(|path| self.has_right(Right::Overwrite, path));
         let link = self.grant().link().cloned();
         let info = UploadInfo {
             path: new.path.unwrap_or_default().to_string(),
@@ -89,7 +92,7 @@ impl UserFiles {
             account: self.account(),
             root: self.root().to_string(),
             length: None,
-            is_new: new.is_new || link.is_some() || self.is_write_only(),
+            is_new: new.is_new || link.is_some() || !may_overwrite,
             metadata: new.metadata,
             // As for other uploads by links: strangers do not choose the age by which retention rules delete.
             mtime: new.mtime.filter(|_| link.is_none()),
@@ -108,12 +111,11 @@ impl UserFiles {
         self.require(Scope::FileCreate)?;
         let mut info = upload.resource.info.clone();
         if !info.is_part() {
-            self.check_inside(&TreePath::from_walk(&info.path))?;
+            let path = TreePath::from_walk(&info.path);
+            self.check_inside(&path)?;
+            // The account may have lost the right since the upload began.
+            info.is_new |= !self.has_right(Right::Overwrite, &path);
         }
-        info.is_new |= self
-            .grant()
-            .creator()
-            .is_some_and(|creator| creator.is_write_only);
         Ok(ActiveUpload::new(self.clone(), info, Some(upload)))
     }
 }
@@ -412,11 +414,15 @@ impl ActiveUpload {
             delegation.set_due();
         }
         self.files.require(Scope::FileCreate)?;
-        if matches!(op, UploadOp::Publish { .. }) {
-            // The URL of an upload outlasts a change of its account.
-            self.files.check_name(&TreePath::from_walk(&self.info.path))?;
-        }
         let mut source = self.files.source();
+        if !self.info.is_part() {
+            let path = TreePath::from_walk(&self.info.path);
+            if matches!(op, UploadOp::Publish { .. }) {
+                // The URL of an upload outlasts a change of its account.
+                self.files.check_new_file(&path)?;
+            }
+            self.files.drop_quota_outside_root(&mut source, [&path]);
+        }
         let lent_bytes = if matches!(op, UploadOp::Store { .. }) {
             self.lent_bytes
         } else {
@@ -462,7 +468,7 @@ impl ActiveUpload {
             return TreeError::Exists(self.info.path.clone()).into();
         }
         let shown = self.files.shown_text(&self.info.path);
-        Error::ConditionFailed(TreeError::Exists(shown.to_owned()).to_string())
+        Error::ConditionFailed(TreeError::Exists(shown.into_owned()).to_string())
     }
 }
 

@@ -1,7 +1,8 @@
-//! The bin as a user sees it: what was deleted below the root of the user.
+//! The bin as a user sees it: what was deleted where the user may list and delete.
 
 use filegrid_auth::Scope;
 use filegrid_base::error::Error;
+use filegrid_common::registry::{Right, Rights};
 use filegrid_store::{ChangeId, DeletedEntry};
 use filegrid_tree::{Command, Deletion, Row, TreePath};
 
@@ -13,8 +14,8 @@ const STEP_COUNT: usize = 250;
 /// Bin of a user.
 pub struct UserBin<'f> {
     files: &'f UserFiles,
-    /// Time from which on the user sees deletions, in Unix milliseconds.
-    since_ms: i64,
+    /// Root and folders, each with the Unix milliseconds from which the user sees deletions in it.
+    since_ms: Vec<(TreePath, i64)>,
 }
 
 /// Entry that a user sees in the bin.
@@ -39,13 +40,14 @@ impl UserFiles {
     /// [`Error::Forbidden`] if the user may not delete, or the tree cannot be read.
     pub fn bin(&self) -> Result<UserBin<'_>, Error> {
         self.require(Scope::FileDelete)?;
-        // Another customer may have had an earlier directory with the path of the root.
-        let since_ms = match self.row(self.root())? {
-            _ if self.root().is_root() => i64::MIN,
-            Some(Row::Dir(row)) => row.created_at,
-            Some(Row::File(row)) => row.created_at,
-            None => i64::MAX,
-        };
+        let folders = self.view().into_iter().flat_map(|view| view.places().skip(1));
+        let places = std::iter::once(self.root()).chain(folders.map(|folder| &folder.path));
+        // Another customer may have had an earlier directory with the same path.
+        let since_ms = places.map(|path| match self.row(path)? {
+            _ if path.is_root() => Ok((path.clone(), i64::MIN)),
+            row => Ok((path.clone(), row.as_ref().map_or(i64::MAX, Row::created_at))),
+        });
+        let since_ms = since_ms.collect::<Result<_, Error>>()?;
         Ok(UserBin {
             files: self,
             since_ms,
@@ -87,7 +89,7 @@ impl UserBin<'_> {
     ///
     /// [`Error::NotFound`], also if the user does not see the entry.
     pub fn old_path(&self, id: &str) -> Result<TreePath, Error> {
-        self.find(id).map(|(path, _)| self.files.root().join(&path))
+        self.files.join(self.files.root(), &self.find(id)?.0)
     }
 
     /// Returns the path from the user's root and the row of an entry that the user sees.
@@ -103,9 +105,19 @@ impl UserBin<'_> {
     ///
     /// Those of [`UserBin::old_path`] and [`UserFiles::change`].
     pub async fn restore(&self, id: String, to: Option<TreePath>) -> Result<ChangeId, Error> {
-        let (_, row) = self.find(&id)?;
-        if let (Some(to), Row::File(_)) = (&to, row) {
-            self.files.check_name(to)?;
+        let (files, (_, row)) = (self.files, self.find(&id)?);
+        let is_file = matches!(row, Row::File(_));
+        if let Some(to) = to.as_ref().filter(|_| is_file) {
+            files.check_name(to)?;
+        }
+        if files.view().is_some() {
+            let from = self.old_path(&id)?;
+            let to = to.as_ref().unwrap_or(&from);
+            if is_file {
+                files.check_old_name(&from)?;
+            }
+            files.check_arrival(&from, to, is_file)?;
+            files.check_new_directories(&files.parent(to))?;
         }
         self.files.end_shares_in_bin(&id).await?;
         self.commit(Command::Restore { id, to }).await
@@ -127,7 +139,7 @@ impl UserBin<'_> {
     ///
     /// Those of [`UserFiles::change`].
     pub async fn empty(&self) -> Result<(), Error> {
-        if self.files.root().is_root() {
+        if self.files.root().is_root() && self.files.view().is_none() {
             return self.commit(Command::EmptyBin).await.map(drop);
         }
         let mut last = None;
@@ -151,10 +163,19 @@ impl UserBin<'_> {
 
     /// Returns the old path of an entry from the root on; `None` if the user does not see the entry.
     fn path_of(&self, deletion: &Deletion) -> Option<TreePath> {
-        if deletion.time_ms < self.since_ms {
+        let (files, path) = (self.files, TreePath::from_walk(&deletion.path));
+        let places = self.since_ms.iter().filter(|(place, _)| path.starts_with(place));
+        let (_, since_ms) = places.max_by_key(|(place, _)| place.depth())?;
+        // A directory with a folder in it has entries with other rights.
+        let is_allowed = files.view().is_none()
+            || (files
+                .rights_at(&path)
+                .contains(Rights::of(&[Right::List, Right::Delete]))
+                && files.check_no_folder(&path).is_ok());
+        if deletion.time_ms < *since_ms || !is_allowed {
             return None;
         }
-        let path = TreePath::from_walk(&deletion.path).strip_prefix(self.files.root())?;
+        let path = files.path_below(files.root(), &path)?;
         // The user has emptied its root, but someone else has deleted the directory itself.
         Some(path).filter(|path| !path.is_root() || deletion.is_emptied)
     }

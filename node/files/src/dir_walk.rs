@@ -6,9 +6,11 @@ use std::rc::Rc;
 use filegrid_auth::Scope;
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{Party, Slice};
+use filegrid_common::registry::{Right, Rights};
 use filegrid_store::kv::Moment;
 use filegrid_tree::{DirId, Row, RowRef, TreeError, TreePath, View, keys, list_dir, list_dir_back, walk};
 
+use crate::view_walk::{ReplacedNames, ViewWalk};
 use crate::{Pattern, UserFiles};
 
 /// Files of a user as they are at one moment.
@@ -23,8 +25,11 @@ pub struct DirWalk {
     files: UserFiles,
     /// `None` if each step reads the present entries.
     view: Option<Rc<dyn View + Send>>,
-    /// `None` for a root without a row.
+    /// `None` for a root without a row, or if the user sees none of the stored entries.
     directory: Option<DirId>,
+    /// False if the user sees only its own uploads and its folders.
+    lists_all: bool,
+    replaced: ReplacedNames,
     is_at_end: bool,
     pattern: Option<Pattern>,
     is_descending: bool,
@@ -36,7 +41,7 @@ pub struct DirWalk {
 pub struct TreeWalk {
     snapshot: Snapshot,
     top: TreePath,
-    /// Path of the last entry that was looked at.
+    /// Path of the last entry that was looked at, as the user sees it.
     after: Option<TreePath>,
     is_at_end: bool,
 }
@@ -82,24 +87,51 @@ impl UserFiles {
 
     /// Starts a walk over the entries that the user sees and that match the pattern, or over all.
     ///
-    /// `directory` is `None` for a root that has no row yet: the walk ends at once.
+    /// `directory` is the ID in the row of `path`; `None` for a root or folder that has no row yet.
     ///
     /// # Errors
     ///
-    /// [`Error::Forbidden`] if the user may not list. A write-only account lists its own uploads.
-    pub fn walk(&self, directory: Option<DirId>, pattern: Option<Pattern>) -> Result<DirWalk, Error> {
-        if !self.is_write_only() {
-            self.require(Scope::FileList)?;
-        }
+    /// [`Error::Forbidden`] if the user may not list. An account always lists its own uploads and its folders.
+    pub fn walk(
+        &self,
+        path: &TreePath,
+        directory: Option<DirId>,
+        pattern: Option<Pattern>,
+    ) -> Result<DirWalk, Error> {
+        let lists_all = self.check_listing(path)?;
+        let replaced = self
+            .folders()
+            .map(|view| ReplacedNames::read(self.store().view().as_ref(), self.association(), view, path));
+        let replaced = replaced.transpose()?.unwrap_or_default();
+        let directory = directory.filter(|_| lists_all || self.tracks_uploads());
         Ok(DirWalk {
             files: self.clone(),
             view: None,
             directory,
-            is_at_end: directory.is_none(),
+            is_at_end: directory.is_none() && replaced.is_empty(),
+            lists_all,
+            replaced,
             pattern,
             is_descending: false,
             after: None,
         })
+    }
+
+    /// Checks that the user may list a directory. Returns false if it sees only own uploads and folders.
+    fn check_listing(&self, path: &TreePath) -> Result<bool, Error> {
+        let Some(view) = self.view().filter(|_| !self.has_right(Right::List, path)) else {
+            return self.require(Scope::FileList).map(|()| true);
+        };
+        // Clients list a directory before they upload to it, or to a folder below it.
+        let leads_to_folder = view
+            .replaced_names(path)
+            .iter()
+            .any(|(_, folder)| folder.is_some());
+        let rights = view.rights_at(path.as_str());
+        if rights.has(Right::Upload) || rights.has(Right::Mkdir) || leads_to_folder {
+            return self.check_inside(path).map(|()| false);
+        }
+        self.require_right(Right::List, path).map(|()| true)
     }
 }
 
@@ -118,36 +150,38 @@ impl Snapshot {
     /// # Errors
     ///
     /// As for [`UserFiles::walk`].
-    pub fn walk(&self, directory: Option<DirId>, pattern: Option<Pattern>) -> Result<DirWalk, Error> {
+    pub fn walk(
+        &self,
+        path: &TreePath,
+        directory: Option<DirId>,
+        pattern: Option<Pattern>,
+    ) -> Result<DirWalk, Error> {
         let view = Some(Rc::clone(&self.view));
         Ok(DirWalk {
             view,
-            ..self.files.walk(directory, pattern)?
+            ..self.files.walk(path, directory, pattern)?
         })
     }
 
-    /// Starts a walk over everything below a path. The walk of a write-only account ends at once.
+    /// Starts a walk over everything below a path. Where the user may not list, it has only the folders.
     ///
     /// # Errors
     ///
     /// As for [`UserFiles::walk`].
     pub fn walk_below(&self, top: &TreePath) -> Result<TreeWalk, Error> {
-        let is_at_end = self.files.is_write_only();
-        if !is_at_end {
-            self.files.require(Scope::FileList)?;
-        }
+        self.files.check_listing(top)?;
         self.files.check_inside(top)?;
         Ok(TreeWalk {
             snapshot: self.clone(),
             top: top.clone(),
             after: None,
-            is_at_end,
+            is_at_end: false,
         })
     }
 }
 
 impl TreeWalk {
-    /// Begins the walk after a path, which need not exist.
+    /// Begins the walk after a path of the user, which need not exist.
     #[must_use]
     pub fn after(self, path: TreePath) -> Self {
         Self {
@@ -162,7 +196,7 @@ impl TreeWalk {
         self.is_at_end
     }
 
-    /// Works like [`DirWalk::step`], but passes paths in the tree.
+    /// Works like [`DirWalk::step`], but passes paths as the user sees them.
     ///
     /// # Errors
     ///
@@ -178,26 +212,56 @@ impl TreeWalk {
         let mut slice = RowSlice::begin(files).await;
         files.check_current()?;
         let mut last = None;
-        walk(
-            view.as_ref(),
-            files.association(),
-            &self.top,
-            self.after.as_ref(),
-            &mut |path, row| {
-                if path == self.top.as_str() || (visit(path, row).is_continue() && !slice.is_over()) {
-                    return ControlFlow::Continue(());
-                }
-                last = Some(TreePath::from_walk(path));
-                ControlFlow::Break(())
-            },
-        )?;
+        let mut each = |shown: &str, row: RowRef<'_>| {
+            if visit(shown, row).is_continue() && !slice.is_over() {
+                return ControlFlow::Continue(());
+            }
+            last = Some(TreePath::from_walk(shown));
+            ControlFlow::Break(())
+        };
+        let (rows, association) = (view.as_ref(), files.association());
+        if let Some(view) = files.view() {
+            let needed = Rights::of(&[Right::List]);
+            let walk = ViewWalk {
+                rows,
+                association,
+                view,
+                needed,
+            };
+            // The visitor of a link has a root within the view of its creator.
+            let [root, top] = [files.root(), &self.top].map(|path| view.name_of(path).unwrap_or_default());
+            let (after, root_bytes) = (
+                self.after.as_ref().map(|after| root.join(after)),
+                root.as_str().trim_end_matches('/').len(),
+            );
+            if after.as_ref().is_none_or(|after| after.starts_with(&top)) {
+                let _ = walk.run(&top, after.as_ref(), &mut |named, _, row| {
+                    each(named.get(root_bytes..).unwrap_or_default(), row)
+                })?;
+            }
+        } else {
+            let after = self
+                .after
+                .as_ref()
+                .map_or_else(|| self.top.clone(), |after| files.root().join(after));
+            walk(rows, association, &self.top, Some(&after), &mut |path, row| {
+                each(&files.shown_text(path), row)
+            })?;
+        }
         (self.is_at_end, self.after) = (last.is_none(), last);
         Ok(())
     }
 }
 
 impl DirWalk {
-    /// Passes the entries with some names to `visit`, instead of walking over all.
+    /// Returns the directory if the walk has exactly its stored entries, and so suits every such user.
+    #[must_use]
+    pub fn whole_directory(&self) -> Option<DirId> {
+        self.directory
+            .filter(|_| self.lists_all && self.replaced.is_empty())
+    }
+
+    /// Passes the entries with some names of the [whole directory](Self::whole_directory) to `visit`.
     ///
     /// # Errors
     ///
@@ -207,7 +271,7 @@ impl DirWalk {
         mut names: Vec<String>,
         visit: &mut dyn FnMut(&str, RowRef<'_>),
     ) -> Result<(), Error> {
-        let Some(directory) = self.directory else {
+        let Some(directory) = self.whole_directory() else {
             return Ok(());
         };
         // Lookups in the order of the tree share more of its memory.
@@ -217,11 +281,7 @@ impl DirWalk {
             self.files.pace().await?;
             let mut visited = Ok(());
             let found = view.get(&keys::row(directory, name), &mut |bytes| {
-                visited = RowRef::new(bytes).map(|row| {
-                    if self.files.lists(&row) {
-                        visit(name, row);
-                    }
-                });
+                visited = RowRef::new(bytes).map(|row| visit(name, row));
             });
             found.map_err(TreeError::from)?;
             visited?;
@@ -270,17 +330,17 @@ impl DirWalk {
         &mut self,
         visit: &mut dyn FnMut(&str, RowRef<'_>) -> ControlFlow<()>,
     ) -> Result<(), Error> {
-        let Some(directory) = self.directory.filter(|_| !self.is_at_end) else {
+        if self.is_at_end {
             return Ok(());
-        };
+        }
         let mut slice = RowSlice::begin(&self.files).await;
         self.files.check_current()?;
         let view = self.view();
         let view = view.as_ref();
         let mut last = None;
-        let each = &mut |name: &str, row: RowRef<'_>| {
+        let each = &mut |name: &str, row: RowRef<'_>, is_folder: bool| {
             let is_match = self.pattern.as_ref().is_none_or(|pattern| pattern.matches(name));
-            let flow = if is_match && self.files.lists(&row) {
+            let flow = if is_match && (self.lists_all || is_folder || self.files.is_own(&row)) {
                 visit(name, row)
             } else {
                 ControlFlow::Continue(())
@@ -291,10 +351,14 @@ impl DirWalk {
             last = Some(name.to_owned());
             ControlFlow::Break(())
         };
-        if self.is_descending {
-            list_dir_back(view, directory, None, self.after.as_deref(), each)?;
-        } else {
-            list_dir(view, directory, self.after.as_deref(), each)?;
+        let after = self.after.as_deref();
+        let stored = &mut |name: &str, row: RowRef<'_>| each(name, row, false);
+        match self.directory.filter(|_| self.replaced.is_empty()) {
+            Some(directory) if self.is_descending => list_dir_back(view, directory, None, after, stored)?,
+            Some(directory) => list_dir(view, directory, after, stored)?,
+            None => self
+                .replaced
+                .list(view, self.directory, (after, self.is_descending), each)?,
         }
         (self.is_at_end, self.after) = (last.is_none(), last);
         Ok(())

@@ -25,13 +25,18 @@ impl UserFiles {
             return self.path(named);
         }
         let view = self.store().view();
-        let mut directory = match lookup(view.as_ref(), self.association(), self.root())? {
-            Some(Row::Dir(root)) => Some(root.id),
-            _ => None,
+        let id_of = |path: &TreePath| match lookup(view.as_ref(), self.association(), path) {
+            Ok(Some(Row::Dir(row))) => Ok(Some(row.id)),
+            other => other.map(|_| None),
         };
-        let mut stored = String::new();
+        let (mut directory, mut stored) = (id_of(self.root())?, String::new());
         for name in named.names() {
             self.pace().await?;
+            if let Some((folder, path)) = self.equivalent_folder(&stored, name) {
+                stored.extend(["/", folder]);
+                directory = id_of(path)?;
+                continue;
+            }
             let found = directory
                 .map(|at| find(view.as_ref(), at, name))
                 .transpose()?
@@ -40,6 +45,16 @@ impl UserFiles {
             directory = found.and_then(|(_, id)| id);
         }
         self.path(&TreePath::from_walk(&stored))
+    }
+
+    /// Returns name and path of a folder that has an equivalent name in a directory of the client.
+    fn equivalent_folder(&self, directory: &str, name: &str) -> Option<(&str, &TreePath)> {
+        let view = self.folders()?;
+        let directory = self.path(&TreePath::from_walk(directory)).ok()?;
+        let folders = view.replaced_names(&directory).into_iter();
+        let folders = folders.filter_map(|(folder, path)| Some((folder, path?)));
+        let equivalent = folders.filter(|(folder, _)| folder.nfd().eq(name.nfd()));
+        equivalent.min_by_key(|(folder, _)| *folder != name)
     }
 }
 

@@ -4,6 +4,7 @@ use aws_lc_rs::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY, SHA256};
 use filegrid_auth::Scope;
 use filegrid_base::error::Error;
 use filegrid_base::limits::COLD_READ_BYTES;
+use filegrid_common::registry::Right;
 use filegrid_tree::{TreeError, TreePath};
 use serde::{Deserialize, Serialize};
 
@@ -73,16 +74,21 @@ impl UserFiles {
         kind: FileHash,
         on_progress: impl Fn(),
     ) -> Result<Vec<u8>, Error> {
-        if !self.is_write_only() {
+        if self.view().is_none() {
             self.require_any(&[Scope::FileRead, Scope::Edge])?;
         }
         let (seen, _hold) = (self.file(path)?, self.hold_fresh_upload(path));
+        self.check_old_name(path)?;
+        let needs_own = self.view().is_some() && !self.has_right(Right::Download, path);
+        if needs_own && !self.has_uploaded(seen.version) {
+            self.require_right(Right::Download, path)?;
+        }
         if let (FileHash::Sha256, Some(sha256)) = (kind, seen.sha256) {
             return Ok(sha256.to_vec());
         }
         let file = self.store().open(self.association(), path)?;
         // Another client may have replaced the upload just now.
-        if self.is_write_only() && file.row.version != seen.version {
+        if needs_own && file.row.version != seen.version {
             return Err(TreeError::NotFound(path.to_string()).into());
         }
         let (mut buffer_memory, mut ahead_memory) = (self.buffer_memory(), self.buffer_memory());

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `gate`, `links` | admission of a request or session; rights of signed links and share links |
 //! | `user_files`, `dir_walk`, `bin`, `events` | reads and changes; listings; deleted files; events |
+//! | `view_walk` | directories with the folders of an account in them |
 //! | `senders`, `parents` | files whose sender may not be finished; missing directories of an upload |
 //! | `quota`, `reservations` | room of an upload; bytes of uploads in progress |
 //! | `receive_file`, `upload_batch`, `continued_content`, `file_writer` | content of an upload |
@@ -54,6 +55,7 @@ mod upload_appender;
 mod upload_batch;
 mod upload_target;
 mod user_files;
+mod view_walk;
 pub mod zip;
 
 pub use self::active_upload::{ActiveUpload, NewUpload, UploadChunk};
@@ -61,7 +63,7 @@ pub use self::bin::{BinItem, UserBin};
 pub use self::current_dir::CurrentDir;
 pub use self::dir_walk::{DirWalk, Snapshot, TreeWalk};
 pub use self::download::Download;
-pub use self::error_paths::{hide_root, hide_root_in_text};
+pub use self::error_paths::{PathMask, hide_root_in_text};
 pub use self::file_hash::FileHash;
 pub use self::file_writer::{ByteSource, ExtentMap, FileWriter};
 pub use self::found_upload::{FoundUpload, UploadStatus};
@@ -88,6 +90,7 @@ pub use self::unfinished_uploads::UnfinishedUpload;
 pub use self::upload_batch::UploadBatch;
 pub use self::upload_target::{ContinuedUpload, NewContent, UploadTarget, log_unless_kept};
 pub use self::user_files::CommitError;
+pub use filegrid_common::registry::Right;
 // Values that only the gate hands out.
 pub use filegrid_store::kv::Moment;
 pub use filegrid_store::limits::INLINE_MAX_BYTES;

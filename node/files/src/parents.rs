@@ -2,6 +2,7 @@
 
 use filegrid_auth::Scope;
 use filegrid_base::error::Error;
+use filegrid_store::ChangeSource;
 use filegrid_tree::{Command, Row, TreeError, TreePath, lookup};
 
 use crate::{CommitError, UserFiles};
@@ -39,12 +40,14 @@ impl UserFiles {
         self.grant().delegation().is_none() && account.is_some_and(|account| account.create_parents)
     }
 
-    /// Returns the directories between the root and `path` that do not exist, with `path` itself.
+    /// Returns the directories between the root or folder and `path` that do not exist, with `path` itself.
     ///
     /// Fails if a file is in the place of a directory, or the path exceeds the limits.
     pub(crate) fn missing_directories(&self, path: &TreePath) -> Result<Vec<TreePath>, Error> {
         let (view, mut missing, mut at) = (self.store().view(), Vec::new(), path.clone());
-        while at.depth() > self.root().depth() {
+        let place = self.view().and_then(|view| view.place_of(path.as_str()));
+        let top = place.map_or(self.root(), |place| &place.path);
+        while at.depth() > top.depth() && !self.view().is_some_and(|view| view.is_standing(&at)) {
             match lookup(view.as_ref(), self.association(), &at)? {
                 Some(Row::Dir(_)) => break,
                 Some(Row::File(_)) => return Err(TreeError::NotDirectory(at.to_string()).into()),
@@ -77,20 +80,54 @@ impl UserFiles {
         Ok(())
     }
 
+    /// Creates the missing folders into which an authorized command moves or copies, and adapts its quota.
+    pub(crate) async fn prepare_folders(
+        &self,
+        command: &Command,
+        source: &mut ChangeSource,
+    ) -> Result<(), CommitError> {
+        let (pairs, created): (Vec<_>, Vec<_>) = match command {
+            Command::Move { moves: pairs, .. } | Command::Copy { copies: pairs, .. } => {
+                pairs.iter().map(|(from, to)| ((from, to), to)).unzip()
+            }
+            Command::MoveOver { from, to } => (vec![(from, to)], vec![to]),
+            Command::Publish { files, .. } => (Vec::new(), files.iter().map(|file| &file.path).collect()),
+            Command::MakeDir { path, .. } | Command::CreatePlaceholder { path, .. } => {
+                (Vec::new(), vec![path])
+            }
+            _ => return Ok(()),
+        };
+        self.drop_quota_outside_root(source, created);
+        for (from, to) in pairs.into_iter().filter(|(_, to)| self.is_in_root(to)) {
+            self.pace().await?;
+            let parent = to.parent().unwrap_or_default();
+            if self.row(&parent)?.is_none() && !self.is_free(from)? {
+                self.create_directory(parent).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Creates the directory of the new path of an entry, unless the move or copy would fail anyway.
     async fn create_destination(&self, from: &TreePath, to: &TreePath) -> Result<(), CommitError> {
         let parent = to.parent().unwrap_or_default();
         if to.starts_with(from) || self.is_free(from)? || !self.is_free(&parent)? {
             return Ok(());
         }
+        self.create_directory(parent).await
+    }
+
+    async fn create_directory(&self, path: TreePath) -> Result<(), CommitError> {
+        let mut source = self.source();
+        self.drop_quota_outside_root(&mut source, [&path]);
         let command = Command::MakeDir {
-            path: parent,
+            path,
             parents: true,
             existing_ok: true,
         };
         let (store, association) = (self.store(), self.association());
         store
-            .commit(association, self.source(), command, Vec::new(), Vec::new())
+            .commit(association, source, command, Vec::new(), Vec::new())
             .await?;
         Ok(())
     }

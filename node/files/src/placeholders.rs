@@ -12,7 +12,7 @@ use filegrid_tree::{Command, Condition, TreePath};
 use futures::future::join_all;
 
 use crate::limits::{PLACEHOLDER_LIFETIME_MS, PLACEHOLDERS_SETTLED_TOGETHER_COUNT};
-use crate::{SharedGate, UserFiles};
+use crate::{Right, SharedGate, UserFiles};
 
 impl UserFiles {
     /// Creates a placeholder if the conditions hold. An existing one is accepted.
@@ -25,7 +25,7 @@ impl UserFiles {
         path: &TreePath,
         mut conditions: Vec<Condition>,
     ) -> Result<ChangeId, Error> {
-        if self.is_write_only() {
+        if !self.has_right(Right::Overwrite, path) {
             // It must not take the placeholder of another client for its own.
             conditions.push(Condition::unchanged(
                 path.clone(),

@@ -7,6 +7,7 @@ use filegrid_auth::RegistryCache;
 use filegrid_base::error::Error;
 use filegrid_base::error_code::ErrorCode;
 use filegrid_base::metrics::ClientProtocol;
+use filegrid_common::registry::Scope;
 use filegrid_store::limits::INLINE_MAX_BYTES;
 use filegrid_store::{
     ChangeSource, Quota, QuotaCheck, QuotaExceeded, QuotaLimit, QuotaOwner, Store, StoreError, share_usage,
@@ -356,7 +357,7 @@ impl UserFiles {
         let room = check_room(
             self.store(),
             self.association(),
-            self.quota().as_deref(),
+            self.quota_at([path]).as_deref(),
             path,
             None,
         )?;
@@ -379,6 +380,29 @@ impl UserFiles {
     fn quota(&self) -> Option<Arc<QuotaCheck>> {
         let source = self.client().protocol.into();
         with_limits(source, self.gate().registry(), self.association(), self.account()).quota
+    }
+
+    /// Returns the quotas that count new entries at some paths.
+    fn quota_at<'p>(&self, paths: impl IntoIterator<Item = &'p TreePath>) -> Option<Arc<QuotaCheck>> {
+        let mut source = ChangeSource {
+            quota: self.quota(),
+            ..self.client().protocol.into()
+        };
+        self.drop_quota_outside_root(&mut source, paths);
+        source.quota
+    }
+
+    /// Removes the quota of the account from a change that adds entries only in shared directories.
+    pub(crate) fn drop_quota_outside_root<'p>(
+        &self,
+        source: &mut ChangeSource,
+        paths: impl IntoIterator<Item = &'p TreePath>,
+    ) {
+        if let (Some(view), Some(quota)) = (self.folders(), &mut source.quota)
+            && !paths.into_iter().any(|path| path.starts_with(view.root()))
+        {
+            Arc::make_mut(quota).account = None;
+        }
     }
 
     /// Adds the limits of the user's link to the room in its quotas, and lets it count with other uploads.
@@ -414,7 +438,14 @@ impl UserFiles {
     ///
     /// The tree cannot be read.
     pub fn room_for_any(&self) -> Result<UploadRoom, Error> {
-        let quotas = used_quotas(self.store(), self.association(), self.quota().as_deref())?;
+        // The files may go to a shared directory. The commit checks the quota of the account in any case.
+        let mut places = self
+            .folders()
+            .into_iter()
+            .flat_map(|view| view.places().filter(|place| !place.path.starts_with(view.root())));
+        let shared = places.find(|place| place.rights.scopes().has(Scope::FileCreate));
+        let quota = shared.map_or_else(|| self.quota(), |place| self.quota_at([&place.path]));
+        let quotas = used_quotas(self.store(), self.association(), quota.as_deref())?;
         let room = self.complete_room(room_in(&quotas))?;
         if room.limits.is_empty() {
             return Ok(room);

@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 use filegrid_auth::Scope;
 use filegrid_base::error::Error;
 use filegrid_base::trusted_clock;
+use filegrid_common::registry::Right;
 use filegrid_store::limits::SHARE_UPLOAD_IDLE_MS;
 use filegrid_store::{UploadInfo, UploadLock, UploadResource, UploadState};
 use filegrid_tree::{Id, TreePath};
@@ -141,7 +142,7 @@ impl UserFiles {
                 // The users of a share link or a write-only account are strangers, whose files may have equal names.
                 info.path == path.as_str()
                     && !info.takes_free_name()
-                    && (is_abandoned || !self.is_write_only())
+                    && (is_abandoned || self.view().is_none() || self.has_right(Right::Overwrite, path))
             };
             if is_superseded
                 && self.has_begun(&info)
@@ -188,8 +189,9 @@ impl UserFiles {
     fn manages(&self, info: &UploadInfo) -> bool {
         let place = TreePath::from_walk(if info.is_part() { &info.root } else { &info.path });
         let manages_all = self.account().is_none() && self.has(Scope::FileDelete);
-        let has_login = self.grant().link().is_none() && !self.is_write_only();
-        has_login && place.starts_with(self.root()) && (manages_all || self.is_creator(info))
+        let has_login = self.grant().link().is_none();
+        let may_list = self.view().is_none() || self.has_right(Right::List, &place);
+        has_login && may_list && self.check_reach(&place).is_ok() && (manages_all || self.is_creator(info))
     }
 
     /// Returns true if the user has begun an upload: by the link of this request, or else without a link.

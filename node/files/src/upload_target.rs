@@ -4,9 +4,9 @@
 
 use std::fmt::Display;
 
-use filegrid_auth::Scope;
 use filegrid_base::error::Error;
 use filegrid_base::metrics;
+use filegrid_common::registry::Right;
 use filegrid_store::{InlineBlob, OpenFile, ResumableCommand, ResumableOp, ResumableUpload, StoreError};
 use filegrid_tree::{Command, FileContent, Id, NewFile, Precondition, Row, TreeError, TreePath, lookup};
 
@@ -179,10 +179,15 @@ impl UploadTarget {
         upload: ContinuedUpload,
         mtime: Option<i64>,
     ) -> Result<(), CommitError> {
-        self.files.require(Scope::FileCreate)?;
+        let right = upload
+            .base
+            .filter(|_| self.files.has_right(Right::Overwrite, &self.path));
+        self.files
+            .require_right(right.map_or(Right::Upload, |_| Right::Overwrite), &self.path)?;
         self.files.check_name(&self.path)?;
         let is_of_others = |version: u64| !self.files.is_recent_upload(&self.path, version);
-        if self.files.is_write_only() && upload.base.is_some_and(is_of_others) {
+        let is_own = !upload.base.is_some_and(is_of_others);
+        if !is_own && right.is_none() {
             return Err(CommitError::Tree(TreeError::Exists(self.path.to_string())));
         }
         let created = OwnChange::File(self.path.clone(), new.content.extents.clone());
@@ -194,7 +199,7 @@ impl UploadTarget {
             mtime,
         };
         self.commit_resumable(publish, new.inline_blobs).await?;
-        self.files.note_uploads(&[created]);
+        self.files.note_uploads(is_own.then_some(created).as_slice());
         metrics::mine()
             .via(self.files.client().protocol.into())
             .changes
@@ -259,11 +264,11 @@ impl UploadTarget {
             path: self.path.clone(),
             op,
         };
-        let files = &self.files;
-        let committed =
-            files
-                .store()
-                .commit_resumable(files.association(), files.source(), command, inline_blobs);
+        let (files, mut source) = (&self.files, self.files.source());
+        files.drop_quota_outside_root(&mut source, [&self.path]);
+        let committed = files
+            .store()
+            .commit_resumable(files.association(), source, command, inline_blobs);
         committed.await
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use filegrid_auth::Scope;
 use filegrid_base::error::Error;
 use filegrid_base::{metrics, uring};
+use filegrid_common::registry::Right;
 use filegrid_store::{ChangeId, ChangeSource, InlineBlob, OpenFile, StagedBlob, StoreError};
 use filegrid_tree::{Command, Condition, FileRow, Origin, Protocol, Row, TreeError, TreePath, View, lookup};
 use futures::future::{Either, select};
@@ -45,7 +46,7 @@ impl From<CommitError> for Error {
 }
 
 impl UserFiles {
-    /// Returns the row of an existing path; `None` for a root that has none yet.
+    /// Returns the row of an existing path; `None` for a root or folder that has none yet.
     ///
     /// # Errors
     ///
@@ -56,8 +57,8 @@ impl UserFiles {
 
     pub(crate) fn row_in(&self, view: &dyn View, path: &TreePath) -> Result<Option<Row>, Error> {
         self.check_inside(path)?;
-        let found = lookup(view, self.association(), path)?.filter(|row| self.sees(row));
-        if found.is_none() && path != self.root() {
+        let found = lookup(view, self.association(), path)?.filter(|row| self.sees(path, row));
+        if found.is_none() && !self.always_exists(path) {
             return Err(TreeError::NotFound(path.to_string()).into());
         }
         Ok(found)
@@ -71,7 +72,7 @@ impl UserFiles {
     pub fn visible_row(&self, path: &TreePath) -> Result<Option<Row>, Error> {
         self.check_inside(path)?;
         let found = lookup(self.store().view().as_ref(), self.association(), path)?;
-        Ok(found.filter(|row| self.sees(row)))
+        Ok(found.filter(|row| self.sees(path, row)))
     }
 
     /// Returns true if nothing is at a path, not even a file that the user does not see.
@@ -82,7 +83,7 @@ impl UserFiles {
     pub fn is_free(&self, path: &TreePath) -> Result<bool, Error> {
         self.check_inside(path)?;
         let found = lookup(self.store().view().as_ref(), self.association(), path)?;
-        Ok(found.is_none() && path != self.root())
+        Ok((found.is_none() || self.is_closed(path)) && !self.always_exists(path))
     }
 
     /// Returns the row of a file.
@@ -97,18 +98,43 @@ impl UserFiles {
         }
     }
 
+    /// Works like [`UserFiles::file`] for a client that gets a checksum, which tells of the content.
+    ///
+    /// # Errors
+    ///
+    /// As for [`UserFiles::file`]; [`Error::Forbidden`] if the account may neither list nor download the file.
+    pub fn file_with_checksums(&self, path: &TreePath) -> Result<FileRow, Error> {
+        let file = self.file(path)?;
+        if !self.shows_checksums(path, &file) {
+            self.require_right(Right::List, path)?;
+        }
+        Ok(file)
+    }
+
+    /// Returns true if the user may know the checksums of a file that it sees.
+    pub fn shows_checksums(&self, path: &TreePath, file: &FileRow) -> bool {
+        self.view().is_none()
+            || self.has_right(Right::Download, path)
+            || self.has_right(Right::List, path)
+            || self.has_uploaded(file.version)
+    }
+
     /// Opens a file, to read it or to build new content on its extents.
     ///
     /// # Errors
     ///
-    /// As for [`UserFiles::file`]; [`Error::Forbidden`] for a write-only account, unless it may continue the file.
+    /// As for [`UserFiles::file`]; [`Error::Forbidden`] if the user may neither read nor continue the file.
     pub fn open(&self, path: &TreePath) -> Result<OpenFile, Error> {
-        if !self.is_write_only() || !self.is_recent_upload(path, self.file(path)?.version) {
+        let may_continue = self.view().is_some() && self.has_right(Right::Overwrite, path);
+        let needs_own = self.tracks_uploads() && !may_continue && !self.has_right(Right::Download, path);
+        if may_continue {
+            self.check_inside(path)?;
+        } else if !needs_own || !self.is_recent_upload(path, self.file(path)?.version) {
             self.check_readable(path)?;
         }
         let file = self.store().open(self.association(), path)?;
         // Another client may have replaced the file since the check.
-        if self.is_write_only() && !self.is_recent_upload(path, file.row.version) {
+        if needs_own && !self.is_recent_upload(path, file.row.version) {
             return Err(TreeError::NotFound(path.to_string()).into());
         }
         Ok(file)
@@ -118,7 +144,7 @@ impl UserFiles {
     ///
     /// # Errors
     ///
-    /// As for [`UserFiles::file`]; [`Error::Forbidden`] for a write-only account.
+    /// As for [`UserFiles::file`]; [`Error::Forbidden`] without the right `download`.
     pub fn open_to_read(&self, path: &TreePath) -> Result<Download, Error> {
         self.check_readable(path)?;
         let file = self.store().open_to_read(self.association(), path)?;
@@ -126,9 +152,11 @@ impl UserFiles {
     }
 
     fn check_readable(&self, path: &TreePath) -> Result<(), Error> {
-        if self.is_write_only() {
+        if self.view().is_some() {
             // A file that the account does not see is missing, and not forbidden.
             self.file(path)?;
+            self.check_old_name(path)?;
+            return self.require_right(Right::Download, path);
         }
         self.require_any(&[Scope::FileRead, Scope::Edge])?;
         self.check_inside(path)
@@ -144,7 +172,7 @@ impl UserFiles {
     pub async fn sha256(&self, path: &TreePath) -> Result<Option<(u64, [u8; 32])>, Error> {
         let _hold = self.hold_fresh_upload(path);
         for _ in 0..=CHECKSUM_TIMEOUT_MS / CHECKSUM_POLL_MS {
-            let row = self.file(path)?;
+            let row = self.file_with_checksums(path)?;
             if let Some(sha256) = row.sha256 {
                 return Ok(Some((row.size, sha256)));
             }
@@ -159,40 +187,48 @@ impl UserFiles {
     ///
     /// # Errors
     ///
-    /// [`Error::Forbidden`] for a read-only account, or a name that the account may not use. Otherwise if `path` is
-    /// a directory or the root, if its parent directory does not exist, or if a write-only account would replace a file
-    /// that is not its to change.
+    /// [`Error::Forbidden`] for a missing right, or a name that the account may not use. Otherwise if `path` is a
+    /// directory or the root, if its parent directory does not exist, or if an account without `overwrite` would
+    /// replace a file that is not its to change.
     pub fn check_target(&self, path: &TreePath) -> Result<Option<u64>, Error> {
         self.require(Scope::FileCreate)?;
         self.check_inside(path)?;
         self.check_not_root(path)?;
         self.check_name(path)?;
+        let may_overwrite = self.has_right(Right::Overwrite, path);
+        if !may_overwrite {
+            self.require_right(Right::Upload, path)?;
+        }
         let view = self.store().view();
         match lookup(view.as_ref(), self.association(), path)? {
-            Some(Row::File(row)) if self.is_write_only() && !self.may_replace(path, &row) => {
+            Some(Row::File(row)) if !may_overwrite && !self.may_replace(path, &row) => {
                 return Err(TreeError::Exists(path.to_string()).into());
             }
             Some(Row::File(row)) => return Ok(Some(row.version)),
             Some(Row::Dir(_)) => return Err(TreeError::IsDirectory(path.to_string()).into()),
+            None if self.view().is_some() => self.require_right(Right::Upload, path)?,
             None => {}
         }
         let parent = path.parent().unwrap_or_default();
         match lookup(view.as_ref(), self.association(), &parent)? {
             Some(Row::Dir(_)) => Ok(None),
-            // The first upload creates the root.
-            None if parent == *self.root() => Ok(None),
-            None if self.creates_parents() => self.missing_directories(&parent).map(|_| None),
+            // The first upload creates the root or folder.
+            None if self.always_exists(&parent) => Ok(None),
+            None if self.creates_parents() => {
+                self.check_new_directories(&parent)?;
+                self.missing_directories(&parent).map(|_| None)
+            }
             Some(Row::File(_)) => Err(TreeError::NotDirectory(parent.to_string()).into()),
             None => Err(TreeError::NotFound(parent.to_string()).into()),
         }
     }
 
-    /// Returns true if a path is directly below the root.
+    /// Returns true if a path is directly below the root or a folder.
     ///
-    /// A change there creates the root if it has no row yet.
+    /// A change there creates that directory if it has no row yet.
     #[must_use]
     pub fn is_in_root(&self, path: &TreePath) -> bool {
-        path.parent().unwrap_or_default() == *self.root()
+        self.always_exists(&path.parent().unwrap_or_default())
     }
 
     /// Returns the command that creates a directory, and with it the root if that has no row yet.
@@ -200,7 +236,7 @@ impl UserFiles {
     pub fn mkdir_command(&self, path: &TreePath, existing_ok: bool) -> Command {
         Command::MakeDir {
             path: path.clone(),
-            parents: self.is_in_root(path),
+            parents: self.is_in_root(path) || self.view().is_some_and(|view| view.is_standing(path)),
             existing_ok,
         }
     }
@@ -273,6 +309,9 @@ impl UserFiles {
         for condition in &source.conditions {
             self.check_inside(condition.path())?;
         }
+        if self.folders().is_some() {
+            Box::pin(self.prepare_folders(&command, &mut source)).await?;
+        }
         if self.creates_parents() {
             // The rare case must not enlarge the future of each change.
             Box::pin(self.create_parents(&mut command)).await?;
@@ -328,8 +367,15 @@ impl UserFiles {
             Grant::Operator(_) => source,
             _ => with_limits(source, self.gate().registry(), self.association(), self.account()),
         };
-        // A write-only account cannot see if anybody has taken the upload that it replaces.
-        source.bin.keeps_replaced |= source.bin.keeps_deleted && self.is_write_only();
+        // An account without `overwrite` may replace a recent upload, and cannot know if anybody has taken that.
+        let mut places = self
+            .view()
+            .filter(|_| self.tracks_uploads())
+            .into_iter()
+            .flat_map(|view| view.places());
+        let replaces_own =
+            places.any(|place| place.rights.has(Right::Upload) && !place.rights.has(Right::Overwrite));
+        source.bin.keeps_replaced |= source.bin.keeps_deleted && replaces_own;
         source
     }
 }

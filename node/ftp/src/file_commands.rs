@@ -92,7 +92,7 @@ impl Session {
         if let Some(Row::File(_)) = files.row_of_directory(&path)? {
             return Err(TreeError::NotDirectory(path.to_string()).into());
         }
-        let below = path.strip_prefix(files.root()).unwrap_or_default();
+        let below = files.shown(&path);
         let shown = quoted(&below.to_string());
         self.state.current.enter(below);
         Ok(FtpReply::new(250, format!("{shown} is the current directory")).into())
@@ -185,7 +185,7 @@ impl Session {
     async fn hash_of(&self, algorithm: HashAlgorithm, text: &str) -> Result<Option<(u64, String)>, Error> {
         match algorithm {
             HashAlgorithm::Crc32 => {
-                let row = self.file(text)?;
+                let row = self.files()?.file_with_checksums(&self.file_path(text)?)?;
                 let hash = row.has_crc32().then(|| format!("{:08x}", row.crc32));
                 Ok(hash.map(|hash| (row.size, hash)))
             }

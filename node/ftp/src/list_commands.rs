@@ -196,7 +196,7 @@ impl Listing {
             Some(Row::File(_)) => return Err(TreeError::NotDirectory(path.to_string()).into()),
             None => None,
         };
-        let walk = files.walk(directory, pattern)?;
+        let walk = files.walk(path, directory, pattern)?;
         Ok(Self::new(files, Entries::Directory(walk), form))
     }
 

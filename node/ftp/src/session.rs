@@ -12,7 +12,7 @@ use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{self, Party};
 use filegrid_base::uring::{self, Socket};
-use filegrid_files::{Client, Failure, Grant, UserFiles, hide_root};
+use filegrid_files::{Client, Failure, Grant, PathMask, UserFiles};
 use filegrid_net::tls::{self, FtpTlsConfigs};
 use filegrid_net::{Connection, ConnectionPermit, ConnectionTimer, HandshakeError, Phase, accept_tls};
 use filegrid_tree::{Protocol, TreePath};
@@ -489,7 +489,7 @@ impl Session {
     pub(super) fn refusal(&self, error: Error) -> Option<FtpReply> {
         report_error(&error, self.log.id);
         FtpReply::of(&match &self.account {
-            Some(account) => hide_root(error, &account.root),
+            Some(account) => PathMask::from(account).hide(error),
             None => error,
         })
     }

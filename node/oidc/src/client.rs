@@ -53,6 +53,7 @@ pub(crate) struct Discovery {
     pub(crate) token_endpoint: String,
     pub(crate) jwks_uri: String,
     pub(crate) userinfo_endpoint: Option<String>,
+    pub(crate) end_session_endpoint: Option<String>,
     pub(crate) token_endpoint_auth_methods_supported: Option<Vec<String>>,
 }
 
@@ -213,6 +214,11 @@ impl ProviderSession {
                 "{code}: {}",
                 text("error_description").unwrap_or_default()
             ))),
+            (status @ (401 | 403), _) if authorization.is_some_and(|value| value.starts_with("Bearer ")) => {
+                Err(Error::Unauthorized(format!(
+                    "the provider refuses its access token with the status {status}"
+                )))
+            }
             (status, _) => Err(failed(&format!("the status is {status}"))),
         }
     }

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::client::{Discovery, ProviderClient, ProviderSession};
 use crate::id_token::{self, Claims, KeySet, Person};
 use crate::limits::LOGIN_MAX_S;
+use crate::settings::parse_url;
 use crate::{ProviderCredentials, ProviderSettings};
 
 /// Provider with all that requests to it need.
@@ -131,6 +132,28 @@ impl ProviderClient {
         self.run(&provider.resource, work).await
     }
 
+    /// Returns the URL that ends the browser's session at the provider (RP-Initiated Logout 1.0).
+    ///
+    /// # Errors
+    ///
+    /// [`Error::NotFound`] if the provider names none, or [`Error::Unavailable`] if it cannot be used.
+    pub async fn logout_url(&self, provider: &ProviderConnection) -> Result<String, Error> {
+        let issuer = provider.settings.issuer.clone();
+        let discover = |session: Arc<ProviderSession>| async move { session.discovery(&issuer).await };
+        let discovery = self.run(&provider.resource, discover).await?;
+        let endpoint = discovery
+            .end_session_endpoint
+            .as_ref()
+            .filter(|url| parse_url(url).is_ok());
+        let missing = || Error::NotFound("the provider offers no logout; log out on its own page".to_owned());
+        let endpoint = endpoint.ok_or_else(missing)?;
+        let separator = if endpoint.contains('?') { '&' } else { '?' };
+        Ok(format!(
+            "{endpoint}{separator}{}",
+            form_of(&[("client_id", &provider.settings.client_id)])
+        ))
+    }
+
     /// Tries all of a login that needs no person, and stops at the first stage that fails.
     pub async fn test(&self, provider: &Arc<ProviderConnection>) -> ProviderTest {
         let mut stages = Vec::new();
@@ -172,8 +195,11 @@ impl ProviderConnection {
         if !id_token::is_complete(&claims, settings)
             && let (Some(url), Some(token)) = (&discovery.userinfo_endpoint, &tokens.access_token)
         {
-            let described = session.send(url, Some(&format!("Bearer {token}")), None).await;
-            let mut more: Claims = described.map_err(explain_user_info)?;
+            let mut more: Claims = match session.send(url, Some(&format!("Bearer {token}")), None).await {
+                // ADFS refuses UserInfo, and leaves the claim out of the token for a person without groups.
+                Err(Error::Unauthorized(_)) if id_token::suffices(&claims, settings) => claims.clone(),
+                described => described.map_err(explain_user_info)?,
+            };
             // OpenID Connect Core 1.0 §5.3.2.
             if more.get("sub") != claims.get("sub") {
                 return Err(Error::Unauthorized(

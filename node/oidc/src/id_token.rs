@@ -29,6 +29,8 @@ pub struct Person {
     pub subject: String,
     /// Name, up to an `@`.
     pub name: String,
+    /// Name with what follows the `@`.
+    pub full_name: String,
     /// Groups.
     pub groups: Vec<String>,
     /// Time at which the person has last authenticated at the provider, in Unix seconds, if that is known.
@@ -154,13 +156,19 @@ fn texts(value: Option<&Value>) -> Vec<String> {
 
 /// Returns true if the rules depend on groups that the claims lack.
 fn lacks_groups(claims: &Claims, settings: &ProviderSettings) -> bool {
-    settings.rules.first().is_some_and(|rule| rule.group != "*")
+    let mut rules = settings.rules.iter().enumerate();
+    rules.any(|(index, rule)| rule.group != "*" && (index == 0 || !rule.folders.is_empty()))
         && find(claims, &settings.groups_claim).is_none()
 }
 
 /// Returns true if the claims have all that a login needs.
 pub(crate) fn is_complete(claims: &Claims, settings: &ProviderSettings) -> bool {
     find(claims, &settings.name_claim).is_some() && !lacks_groups(claims, settings)
+}
+
+/// Returns true if a person can log in without UserInfo: with a name, and a rule that needs no group.
+pub(crate) fn suffices(claims: &Claims, settings: &ProviderSettings) -> bool {
+    find(claims, &settings.name_claim).is_some() && settings.rule_for(&[]).is_some()
 }
 
 impl Person {
@@ -174,9 +182,8 @@ impl Person {
             ));
         }
         let claim = &settings.name_claim;
-        let name = find(claims, claim)
-            .and_then(Value::as_str)
-            .and_then(|name| name.split('@').next());
+        let full_name = find(claims, claim).and_then(Value::as_str);
+        let name = full_name.and_then(|name| name.split('@').next());
         let name = name
             .map(str::trim)
             .filter(|name| (1..=TEXT_MAX_BYTES).contains(&name.len()) && !name.contains(char::is_control));
@@ -192,6 +199,7 @@ impl Person {
                 .unwrap_or_default()
                 .to_owned(),
             name: name.ok_or_else(missing)?.to_owned(),
+            full_name: full_name.unwrap_or_default().trim().to_owned(),
             groups: texts(find(claims, &settings.groups_claim)),
             authenticated_s: time_s(claims, "auth_time"),
         })

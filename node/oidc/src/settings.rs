@@ -3,15 +3,11 @@
 use std::net::IpAddr;
 
 use filegrid_base::error::Error;
-use filegrid_common::registry::{Access, ConsoleRole, Scope, Scopes};
-use filegrid_tree::TreePath;
 use hyper::Uri;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{RECHECK_MAX_DAYS, RULES_MAX_COUNT, TEXT_MAX_BYTES};
-
-/// Stands for the name of the account in the root of a rule.
-const NAME: &str = "{name}";
+use crate::rules::ProviderRule;
 
 /// Settings of a provider.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,10 +26,11 @@ pub struct ProviderSettings {
     pub(crate) name_claim: String,
     #[serde(default = "default_groups_claim")]
     pub(crate) groups_claim: String,
-    pub(crate) rules: Vec<ProviderRule>,
+    /// Rights by group, in the order in which they apply.
+    pub rules: Vec<ProviderRule>,
     /// Days after a login for which keys and app passwords work.
     #[serde(default = "default_recheck_days")]
-    recheck_days: u16,
+    pub recheck_days: u16,
     /// URL at which browsers open the console; `None` for a provider of an association.
     #[serde(default)]
     pub console_url: Option<String>,
@@ -43,25 +40,6 @@ pub struct ProviderSettings {
 #[serde(rename_all = "lowercase")]
 enum ProviderKind {
     Oidc,
-}
-
-/// Rights of the members of a group: a role in the console, or the other fields in an association.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "camelCase")]
-pub struct ProviderRule {
-    /// Value in the claim with the groups, or `*`.
-    pub(crate) group: String,
-    /// Permission on files.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub access_rights: Option<Access>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    chroot: Option<String>,
-    /// Management scopes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub scopes: Option<Scopes>,
-    /// Rights in the console.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub role: Option<ConsoleRole>,
 }
 
 /// Secret of a provider.
@@ -89,86 +67,7 @@ fn default_recheck_days() -> u16 {
     30
 }
 
-impl ProviderRule {
-    /// Returns true if each person gets a root of their own.
-    #[must_use]
-    pub fn has_personal_root(&self) -> bool {
-        self.chroot.as_ref().is_some_and(|pattern| pattern.contains(NAME))
-    }
-
-    /// Returns the root of an account, from that of the provider on.
-    ///
-    /// # Errors
-    ///
-    /// The reason why the result is no path, or is not the account's own.
-    pub fn root_for(&self, name: &str) -> Result<TreePath, String> {
-        let pattern = self.chroot.as_deref().unwrap_or_default();
-        // People can choose their name at some providers.
-        if self.has_personal_root() && (name.contains(['/', '\\']) || name.trim_matches('.').is_empty()) {
-            return Err(format!("the name {name:?} cannot be that of a directory"));
-        }
-        TreePath::parse_chroot(&pattern.replace(NAME, name)).map_err(|error| error.to_string())
-    }
-
-    fn check(&self, is_for_console: bool) -> Result<(), String> {
-        check_text(&self.group).map_err(|reason| format!("group: {reason}"))?;
-        let fields = (self.role, self.access_rights, &self.chroot, self.scopes);
-        if is_for_console {
-            let is_valid = matches!(fields, (Some(_), None, None, None));
-            return is_valid
-                .then_some(())
-                .ok_or_else(|| "expected only group and role".to_owned());
-        }
-        let (None, Some(access), Some(pattern), scopes) = fields else {
-            return Err("expected group, accessRights and chroot, and no role".to_owned());
-        };
-        let allowed = match access {
-            Access::WriteOnly => Scopes::default(),
-            Access::ReadOnly | Access::ReadWrite => Scopes::management(),
-        };
-        if let Some(scope) = scopes
-            .unwrap_or_default()
-            .iter()
-            .find(|scope| !allowed.has(*scope))
-        {
-            return Err(format!(
-                "scopes: an account with these accessRights cannot get {}",
-                scope.name()
-            ));
-        }
-        // With the placeholder of another product, all people would share one directory.
-        let is_placeholder =
-            |part: &&str| part.starts_with(['%', '$']) || part.replace(NAME, "").contains(['{', '}']);
-        if let Some(part) = pattern.split('/').find(is_placeholder) {
-            return Err(format!(
-                "chroot: {part:?} looks like a placeholder; the only one is {NAME}"
-            ));
-        }
-        self.root_for("name")
-            .map(drop)
-            .map_err(|reason| format!("chroot: {reason}"))
-    }
-}
-
 impl ProviderSettings {
-    /// Returns the first rule that matches one of the groups.
-    #[must_use]
-    pub fn rule_for(&self, groups: &[String]) -> Option<&ProviderRule> {
-        self.rules
-            .iter()
-            .find(|rule| rule.group == "*" || groups.contains(&rule.group))
-    }
-
-    /// Returns the scopes that the creator needs: those for accounts, and all that the rules grant.
-    #[must_use]
-    pub fn needed_scopes(&self) -> Scopes {
-        let accounts = Scopes::of(&[Scope::AccountCreate, Scope::AccountUpdate]);
-        self.rules.iter().fold(accounts, |all, rule| {
-            let files = rule.access_rights.map_or(&[][..], Access::file_scopes);
-            all.or(Scopes::of(files)).or(rule.scopes.unwrap_or_default())
-        })
-    }
-
     /// Refuses settings that cannot work.
     ///
     /// # Errors
@@ -234,7 +133,7 @@ impl ProviderSettings {
     }
 }
 
-fn check_text(text: &str) -> Result<(), String> {
+pub(crate) fn check_text(text: &str) -> Result<(), String> {
     if text.trim().is_empty() || text.len() > TEXT_MAX_BYTES || text.contains(char::is_control) {
         return Err(format!("expected 1 to {TEXT_MAX_BYTES} bytes on one line"));
     }
@@ -263,19 +162,7 @@ pub(crate) fn parse_url(text: &str) -> Result<Uri, String> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
-
-    #[test]
-    fn a_name_cannot_lead_out_of_its_directory() {
-        let rule = json!({"group": "*", "accessRights": "RW", "chroot": "/home/{name}"});
-        let rule: ProviderRule = serde_json::from_value(rule).unwrap();
-        assert_eq!(rule.root_for("anna.b").unwrap().to_string(), "/home/anna.b");
-        for name in ["", ".", "..", "../ben", "ben/private", "ben\\private"] {
-            assert!(rule.root_for(name).is_err(), "{name}");
-        }
-    }
 
     #[test]
     fn only_urls_of_this_machine_may_lack_tls() {

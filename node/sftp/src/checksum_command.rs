@@ -11,7 +11,7 @@ use std::pin::pin;
 
 use filegrid_base::access_log::report_error;
 use filegrid_base::error::Error;
-use filegrid_files::{FileHash, hide_root};
+use filegrid_files::FileHash;
 use futures::StreamExt as _;
 use futures::future::{Either, select};
 use serde::{Deserialize, Serialize};
@@ -104,7 +104,7 @@ impl ChecksumCommand {
                 Ok(hash) => session.outlet.send(result_line(&hash, name)),
                 Err(error) => {
                     report_error(&error, session.log.id);
-                    let Some(refused) = status_of(&hide_root(error, session.files.root())) else {
+                    let Some(refused) = status_of(&session.files.path_mask().hide(error)) else {
                         return session.outlet.fails();
                     };
                     send_failure(&session.outlet, &format!("cannot hash {name}: {}", refused.text));

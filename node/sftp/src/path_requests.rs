@@ -188,7 +188,7 @@ impl Session {
             None => None,
         };
         let attrs = Attrs::of(row.as_ref());
-        let directory = DirHandle::new(self.files.walk(directory, None)?, attrs);
+        let directory = DirHandle::new(self.files.walk(&path, directory, None)?, attrs);
         self.opened(id, OpenHandle::Directory(Box::new(directory)))
     }
 

@@ -13,7 +13,7 @@ use filegrid_base::fair_queue::{self, Party};
 use filegrid_base::limits::BLOCK_BYTES;
 use filegrid_base::open_sessions::SessionWork;
 use filegrid_base::uring;
-use filegrid_files::{Client, Failure, Grant, UserFiles, hide_root};
+use filegrid_files::{Client, Failure, Grant, UserFiles};
 use filegrid_net::limits::RUN_MAX_BYTES;
 use filegrid_tree::{Protocol, TreePath};
 use futures::StreamExt as _;
@@ -357,7 +357,7 @@ fn answer(id: u32, done: RequestResult, files: &UserFiles, outlet: &Outlet, flow
         Err(RequestError::Refused(refused)) => refused,
         Err(RequestError::Error(error)) => {
             report_error(&error, files.client().request_id);
-            let Some(refused) = status_of(&hide_root(error, files.root())) else {
+            let Some(refused) = status_of(&files.path_mask().hide(error)) else {
                 flow.cut();
                 return false;
             };

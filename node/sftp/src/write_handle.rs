@@ -109,6 +109,12 @@ impl Upload {
             return Err(TreeError::Stale(self.target.path.to_string()).into());
         }
         let was_continued = self.continued.is_some();
+        // No file need move in the tree, but the bytes of an interrupted upload do.
+        if was_continued {
+            target
+                .files
+                .check_arrival(&self.target.path, &target.path, true)?;
+        }
         self.end_continued().await?;
         if version.is_some() {
             let moves = vec![(self.target.path.clone(), target.path.clone())];
@@ -299,7 +305,10 @@ impl Upload {
             && at == Some(received.row.size)
         {
             self.continued = Some(upload);
-            return Ok(FileWriter::new(files.clone(), Some(received)));
+            return Ok(FileWriter::new(
+                files.clone(),
+                Some((received, &self.target.path)),
+            ));
         }
         let old = match files.open(&self.target.path) {
             Ok(old) => Some(old),
@@ -307,7 +316,10 @@ impl Upload {
             Err(error) => return Err(error),
         };
         self.mode.version = old.as_ref().map(|old| old.row.version);
-        Ok(FileWriter::new(files.clone(), old))
+        Ok(FileWriter::new(
+            files.clone(),
+            old.map(|old| (old, &self.target.path)),
+        ))
     }
 
     /// Returns the version of the file that existed when the upload began.

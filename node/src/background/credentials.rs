@@ -54,3 +54,18 @@ pub(super) async fn replace_imported_hashes(shard: &Background) -> Result<(), Er
         .repeat("new hashes of imported passwords", SECOND, step)
         .await
 }
+
+/// Stores the times of recent logins, many with each command.
+pub(super) async fn store_login_times(shard: &Background) -> Result<(), Error> {
+    let (login, registrar) = (&shard.context.login, &shard.context.registrar);
+    let step = async || {
+        // After a failure or during an upgrade the times are lost, and the next logins note theirs.
+        while let Some(command) = login.recent_logins.take() {
+            if registrar.current().cluster_version() >= command.min_level() {
+                registrar.submit(command).await?;
+            }
+        }
+        Ok(())
+    };
+    shard.repeat("times of logins", 5 * SECOND, step).await
+}

@@ -14,7 +14,8 @@
 //! | `orphan_gc` | removes blobs that no file refers to |
 //! | `association_sync` | creates and deletes associations as the registry says |
 //! | `moves` | sends associations to other nodes, and receives them |
-//! | `credentials` | replaces the signing keys of tokens, and the password hashes of other servers |
+//! | `credentials` | replaces signing keys and imported password hashes, and stores login times |
+//! | `owners` | applies the rules of providers, and reports jobs whose owner has lost a right |
 //! | `quota_events` | reports quotas that are nearly used up, and measures the usage |
 
 mod activities;
@@ -29,6 +30,7 @@ mod maintenance;
 mod moves;
 mod object_facts;
 mod orphan_gc;
+mod owners;
 mod placeholders;
 mod quota_events;
 mod space;
@@ -94,6 +96,8 @@ impl Background {
             if self.number == 0 {
                 self.spawn(placeholders::index_old);
                 self.spawn(audit::copy_changes);
+                self.spawn(owners::apply_rules);
+                self.spawn(owners::report_stopped_jobs);
             }
             if config.raw.scrub_mib_s > 0 {
                 self.spawn(maintenance::scrub);
@@ -110,6 +114,7 @@ impl Background {
             self.spawn(credentials::rotate_keys);
             self.spawn(credentials::reseal_secrets);
             self.spawn(credentials::replace_imported_hashes);
+            self.spawn(credentials::store_login_times);
         }
         // These must have ended before the logs and `DATA/state` are closed.
         futures::try_join!(

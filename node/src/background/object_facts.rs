@@ -89,7 +89,12 @@ fn of_account(row: &Account) -> Shown {
         "protocols": Some(&restrictions.protocols).filter(|all| !all.is_empty()),
         "allowedNames": Some(&restrictions.allowed_names).filter(|all| !all.is_empty()),
         "deniedNames": Some(&restrictions.denied_names).filter(|all| !all.is_empty()),
+        "strictNames": restrictions.strict_names.then_some(true),
         "requireKeyAndPassword": restrictions.require_key_and_password.then_some(true),
+        "rights": row.file_rights.rights,
+        "folders": Some(&row.file_rights.folders).filter(|all| !all.is_empty()),
+        "email": logins.email,
+        "mustChangePassword": logins.must_change_password.then_some(true),
         "appPasswords": Some(passwords).filter(|names| !names.is_empty()),
         "provider": logins.identity.as_ref().map(|person| person.provider),
         "confirmedAt": logins.identity.as_ref().map(|person| person.confirmed_at),
@@ -146,6 +151,7 @@ fn shown(row: &Row) -> Option<Shown> {
                 "keepReplaced": row.keep_replaced,
                 "sharing": !row.forbids_sharing,
                 "historyDays": row.history_days,
+                "minPasswordLength": row.min_password_length,
                 "historyMaxBytes": row.history_max_bytes,
             });
             (

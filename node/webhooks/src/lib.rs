@@ -61,7 +61,7 @@ use self::rows::{DeliveryReader, read_progress};
 
 pub use self::access::{needed_scopes, needs_new_creator};
 pub use self::delivery::{Delivery, DeliveryAttempt, DeliveryState, TestResult, WebhookStatus};
-pub use self::mail::MailSettings;
+pub use self::mail::{AccountMail, MailSettings};
 pub use self::origin::EventRights;
 
 /// Everything that the deliveries need.

@@ -47,3 +47,8 @@ pub(crate) const MAIL_CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) const MAIL_TIMEOUT: Duration = Duration::from_secs(300);
 /// Time for which a mail waits until its delivery is stored. A full disk must not prevent alerts.
 pub(crate) const MAIL_STORE_WAIT_MS: i64 = 5000;
+
+/// Time after the mail of a password reset in which the node sends no other one to that account.
+pub(crate) const RESET_INTERVAL_MS: i64 = 300_000;
+/// Accounts that get such a mail from one node in that time.
+pub(crate) const RESETS_WAITING_MAX_COUNT: usize = 1000;

@@ -154,6 +154,7 @@ pub fn new_user(
     let access_key = format!("AK_{}", random_text(15)?);
     let secret_key = new_key()?;
     let user = NewUser {
+        guards: None,
         access_key: access_key.clone(),
         secret_hash: hash_key(&secret_key),
         scopes,

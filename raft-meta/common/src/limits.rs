@@ -46,6 +46,16 @@ pub(crate) const CORS_ORIGIN_MAX_BYTES: usize = 280;
 pub(crate) const CUSTOMER_LIMIT_MAX: u64 = (1 << 53) - 1;
 /// Networks from which the clients of an association or account may connect, which are in memory too.
 pub(crate) const ALLOWED_NETWORKS_MAX_COUNT: usize = 64;
+/// Folders of an account. Each check of a path compares it with all of them.
+pub const FOLDERS_MAX_COUNT: usize = 64;
+/// Parts of a folder's name. A walk over an account's directories recurses that deep.
+pub(crate) const FOLDER_NAME_MAX_DEPTH: usize = 16;
+/// Names and paths of all folders of an account, which every process keeps in memory.
+pub(crate) const FOLDERS_MAX_BYTES: usize = 16 << 10;
+/// Names of the groups that the account of a provider stores: those of about 200 groups of Entra ID.
+pub const GROUPS_MAX_BYTES: usize = 8 << 10;
+/// Largest minimum length of passwords, in characters. Some old clients cannot send longer passwords.
+pub(crate) const MIN_PASSWORD_LENGTH_MAX_COUNT: u32 = 64;
 /// Patterns in `AllowedNames` or `DeniedNames`, which each change of the account's files compiles.
 pub(crate) const NAME_PATTERNS_MAX_COUNT: usize = 64;
 /// Length of such a pattern. In lower case it is still no longer than a name can be.

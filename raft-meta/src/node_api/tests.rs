@@ -398,6 +398,7 @@ fn user() -> registry::RegistryCommand {
     registry::RegistryCommand::CreateUser {
         association: TENANT,
         user: registry::NewUser {
+            guards: None,
             access_key: "AK_1".to_owned(),
             secret_hash: "$argon2id$".to_owned(),
             scopes: registry::Scopes::all(),

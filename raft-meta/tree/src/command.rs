@@ -46,6 +46,21 @@ pub enum Precondition {
     },
 }
 
+impl Precondition {
+    /// Returns the condition of an upload into the directory of a share link, which keeps its name.
+    ///
+    /// In a shared folder outside that directory, only the name of the file can change.
+    #[must_use]
+    pub fn numbered_below(directory: &TreePath, path: &TreePath) -> Self {
+        let fixed = if path.starts_with(directory) {
+            directory.depth()
+        } else {
+            path.depth().saturating_sub(1)
+        };
+        Self::Numbered { fixed }
+    }
+}
+
 /// A file to publish.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewFile {

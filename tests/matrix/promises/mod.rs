@@ -5,6 +5,7 @@ mod break_off;
 mod bystanders;
 mod conditions;
 mod entries;
+mod folders;
 mod history;
 mod log;
 mod quota;

@@ -73,6 +73,14 @@ pub(super) enum Account {
         #[command(flatten)]
         association: AssociationArg,
     },
+    /// Issue a link with which the owner chooses a password. It is mailed if the account has an address.
+    Invite {
+        #[command(flatten)]
+        account: Named,
+        /// Show the link, and send no mail.
+        #[arg(long)]
+        show: bool,
+    },
     /// Enable an account.
     Enable(Named),
     /// Disable an account: its sessions end within a second.
@@ -172,6 +180,9 @@ impl Account {
                     ..credentials.read()?
                 };
                 client.update_account(key(association)?, name, change, *new_password)
+            }
+            Self::Invite { account, show } => {
+                client.invite_to_account(key(&account.association)?, &account.name, *show)
             }
             Self::Enable(account) => set_enabled(account, true),
             Self::Disable(account) => set_enabled(account, false),

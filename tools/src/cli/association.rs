@@ -65,6 +65,9 @@ pub(super) enum Association {
         /// Size beyond which it drops the oldest ones, "none" for the default of 10GiB.
         #[arg(long, value_name = "SIZE", value_parser = limits::size)]
         history_max_bytes: Option<Edit<u64>>,
+        /// Characters that each new password of an account must have, "none" for no minimum.
+        #[arg(long, value_name = "COUNT", value_parser = number::<u32>)]
+        min_password_length: Option<Edit<u32>>,
     },
     /// Enable an association: its users and accounts can log in again.
     Enable {
@@ -117,6 +120,7 @@ pub(super) fn run(cli: &Cli, client: &AdminClient, command: &Association) -> Res
             keep_replaced,
             sharing,
             history_days,
+            min_password_length,
             history_max_bytes,
         } => {
             let change = AssociationChange {
@@ -128,6 +132,7 @@ pub(super) fn run(cli: &Cli, client: &AdminClient, command: &Association) -> Res
                 keep_replaced: *keep_replaced,
                 forbids_sharing: sharing.map(|allowed| !allowed),
                 history_days: history_days.clone().unwrap_or_default(),
+                min_password_length: min_password_length.clone().unwrap_or_default(),
                 history_max_bytes: history_max_bytes.clone().unwrap_or_default(),
                 ..AssociationChange::default()
             };

@@ -13,7 +13,7 @@ pub enum Equivalent {
     Expiry(i64),
     /// It may not use these protocols.
     DeniedProtocols(Vec<&'static str>),
-    /// Its new files need names that match an allowed pattern, if there is one, and no denied pattern.
+    /// It can use only files whose names match an allowed pattern, if there is one, and no denied pattern.
     Names {
         /// Patterns without commas.
         allowed: Vec<String>,
@@ -34,6 +34,7 @@ pub(super) fn combine<'e>(all: impl Iterator<Item = &'e Equivalent>) -> Option<R
             Equivalent::DeniedProtocols(denied) => protocols.retain(|name| !denied.contains(name)),
             Equivalent::Names { allowed, denied } => {
                 (options.allowed_names, options.denied_names) = (list(allowed), list(denied));
+                options.strict_names = Some(true);
             }
             Equivalent::KeyAndPassword => options.require_key_and_password = Some(true),
         }

@@ -21,7 +21,8 @@ use std::path::{Component, Path};
 use filegrid_common::clock::now_ms;
 use filegrid_common::limits::ACCOUNT_KEYS_MAX_COUNT;
 use filegrid_common::registry::{
-    Access, AccountLogins, Limits, LimitsChange, NewAccount, Registry, RegistryCommand, Restrictions,
+    Access, AccountLogins, FileRights, Limits, LimitsChange, NewAccount, Registry, RegistryCommand,
+    Restrictions, Rights,
 };
 use filegrid_common::{imported_hash, public_keys, text_file};
 use filegrid_tree::AssociationId;
@@ -30,6 +31,7 @@ use serde_json::{Value, json};
 
 pub use self::equivalents::Equivalent;
 pub use self::passwd::{read_proftpd, read_system_users};
+pub use self::rights::OldFolder;
 use self::rights::access_name;
 pub use self::sftpgo::read_sftpgo;
 pub use self::vsftpd::read_vsftpd;
@@ -50,8 +52,12 @@ pub struct OldAccount {
     pub username: String,
     /// Home directory on the other server.
     pub home: String,
-    /// Permission on files that comes closest.
+    /// Smallest permission that contains its rights.
     pub access: Access,
+    /// Rights on the home directory.
+    pub rights: Rights,
+    /// Directories with other rights, and virtual folders.
+    pub folders: Vec<OldFolder>,
     /// Password, if it has one.
     pub password: Option<OldPassword>,
     /// Public keys in the format of `authorized_keys`.
@@ -162,6 +168,8 @@ impl OldAccount {
             username: username.to_owned(),
             home: home.to_owned(),
             access,
+            rights: access.into(),
+            folders: Vec::new(),
             password: None,
             keys: String::new(),
             description: String::new(),
@@ -201,6 +209,7 @@ impl OldAccount {
     /// Disables the account for each restriction that is not waived, and returns their names.
     fn enforce(&mut self, waived: &[String]) -> Vec<String> {
         let is_waived = |name: &str| waived.iter().any(|waived| waived.eq_ignore_ascii_case(name));
+        self.waive_rights(is_waived);
         let dropped = self.equivalents.extract_if(.., |(name, _)| is_waived(name));
         let dropped: BTreeSet<_> = dropped.map(|(name, _)| name).collect();
         let dropped = dropped
@@ -235,6 +244,11 @@ impl OldAccount {
             self.notes
                 .push(format!("it has no {field} here: see account update"));
         }
+        let has_own_rights = self.rights != self.access.into() || !self.folders.is_empty();
+        if is_enabled_here && has_own_rights && stored["rights"].is_null() && stored["folders"].is_null() {
+            self.notes
+                .push("it has no rights or folders here: see account update".to_owned());
+        }
         let [access, chroot] =
             ["accessRights", "chroot"].map(|name| stored[name].as_str().unwrap_or_default());
         if access != access_name(self.access) || root.is_some_and(|root| Path::new(root) != Path::new(chroot))
@@ -254,7 +268,7 @@ impl OldAccount {
     fn convert(
         &mut self,
         root: Result<String, String>,
-        chosen: ClientOptions,
+        options: &ImportOptions,
     ) -> Result<AccountValues, String> {
         if let Some(reason) = self.refusal.take() {
             return Err(reason);
@@ -269,6 +283,10 @@ impl OldAccount {
         if restrictions.is_none() {
             self.disable("it could use no protocol");
         }
+        let (chosen, mut restrictions) = (options.client_options, restrictions.unwrap_or_default());
+        let FileRights { rights, folders } = self.file_rights(|source| root_of(source, options))?;
+        restrictions.rights = rights;
+        restrictions.folders = (!folders.is_empty()).then_some(folders);
         let keys = usable_keys(&self.keys, &mut self.notes);
         let mut account = AccountValues {
             username: Some(self.username.clone()),
@@ -278,7 +296,7 @@ impl OldAccount {
             description: Some(self.description.clone()),
             enabled: Some(self.is_enabled),
             limits: self.limits.clone(),
-            restrictions: restrictions.unwrap_or_default(),
+            restrictions,
             client_options: chosen,
             ..AccountValues::default()
         };
@@ -349,7 +367,7 @@ impl AdminClient {
                 old.compare(stored, chroot.as_deref());
                 ImportState::Exists
             } else {
-                let account = old.convert(root, options.client_options);
+                let account = old.convert(root, options);
                 let account = account.and_then(|account| rules.check(account));
                 enabled = account.as_ref().ok().and_then(|account| account.enabled);
                 convert_ascii = matches!(&account, Ok(new) if new.client_options.convert_ascii == Some(true));
@@ -420,6 +438,10 @@ impl AccountRules {
         let create = RegistryCommand::CreateAccount {
             association: self.association,
             account: NewAccount {
+                file_rights: FileRights {
+                    rights: account.restrictions.rights,
+                    folders: account.restrictions.folders.clone().unwrap_or_default(),
+                },
                 username: text(&account.username),
                 access: Access::ReadOnly,
                 chroot: text(&account.chroot),

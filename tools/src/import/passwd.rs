@@ -9,9 +9,9 @@ use filegrid_common::clock::now_ms;
 use filegrid_common::registry::Access;
 
 use super::directives::Directives;
-use super::rights::FileRight;
 use super::vsftpd_conf::VsftpdConf;
 use super::{OldAccount, OldPassword, content_lines, read_optional, read_text};
+use filegrid_common::registry::Right;
 
 /// UIDs of people; others belong to the system and its services.
 const PEOPLE: RangeInclusive<u32> = 1000..=59_999;
@@ -89,11 +89,9 @@ impl ServerFiles {
             return;
         };
         proftpd.apply_proftpd(account);
-        if account.access == Access::ReadWrite && !is_always("AllowOverwrite", true) {
-            account.restrict(
-                "overwrite",
-                "without AllowOverwrite it lacked this right, which RW includes",
-            );
+        if !is_always("AllowOverwrite", true) {
+            let rights = account.rights;
+            account.set_rights(|right| rights.has(right) && right != Right::Overwrite);
         }
         if !is_always("RequireValidShell", false) && !self.is_valid_shell(entry.shell) {
             account.restrict("shell", "RequireValidShell bans it");
@@ -193,8 +191,8 @@ pub fn read_system_users(
             sshd.apply_sshd(&mut account);
             if let Some(vsftpd) = &vsftpd {
                 let own = vsftpd.apply(&mut account)?;
-                own.set_rights(&mut account, true, FileRight::of(access));
-                if account.access != access {
+                own.set_rights(&mut account, true, access.into());
+                if account.rights != access.into() {
                     account.notes.push("vsftpd.conf limits its rights".to_owned());
                 }
                 if own.get("local_root").is_some()

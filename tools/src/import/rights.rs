@@ -1,78 +1,105 @@
-//! Rights on files at another server, and the permission here that comes closest.
+//! Rights on files at another server, and their equivalent here.
 
-use filegrid_common::registry::Access;
+use filegrid_common::registry::{Access, FileRights, Folder, Right, Rights};
 
 use super::OldAccount;
 
-/// Right on files.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum FileRight {
-    List,
-    Download,
-    Upload,
-    CreateDirectory,
-    Overwrite,
-    Delete,
-    Rename,
-}
-
-use FileRight::{CreateDirectory, Delete, Download, List, Overwrite, Rename, Upload};
-
-const ALL: [FileRight; 7] = [List, Download, Upload, CreateDirectory, Overwrite, Delete, Rename];
-
-impl FileRight {
-    /// Returns the rights that a permission grants.
-    pub(super) fn of(access: Access) -> &'static [Self] {
-        match access {
-            Access::ReadOnly => &[List, Download],
-            Access::WriteOnly => &[Upload, CreateDirectory],
-            Access::ReadWrite => &ALL,
-        }
-    }
-
-    /// Returns the name in notes and for `--waive`.
-    fn name(self) -> &'static str {
-        match self {
-            List => "list",
-            Download => "download",
-            Upload => "upload",
-            CreateDirectory => "mkdir",
-            Overwrite => "overwrite",
-            Delete => "delete",
-            Rename => "rename",
-        }
-    }
+/// Directory of an account with rights of its own at the other server.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OldFolder {
+    /// Path at which the account sees it.
+    pub name: String,
+    /// Directory of the other machine that it shows; `None` if it is the one in the home directory.
+    pub source: Option<String>,
+    /// Rights in it.
+    pub rights: Rights,
 }
 
 impl OldAccount {
-    /// Sets the permission that comes closest to the rights of the account, and records each difference.
-    pub(super) fn set_rights(&mut self, has: impl Fn(FileRight) -> bool) {
-        self.access = match (has(Download), has(Upload)) {
-            (true, true) => Access::ReadWrite,
-            (true, false) => Access::ReadOnly,
-            (false, true) => Access::WriteOnly,
-            (false, false) => {
-                self.refusal = Some("it can neither download nor upload files".to_owned());
-                return;
-            }
+    /// Sets the rights on the root, and the permission that contains them.
+    pub(super) fn set_rights(&mut self, has: impl Fn(Right) -> bool) {
+        self.rights = Right::ALL.into_iter().filter(|right| has(*right)).collect();
+        self.access = self.rights.into();
+    }
+
+    /// Adds the rights that `--waive` names, if the account could upload or download such files.
+    pub(super) fn waive_rights(&mut self, is_waived: impl Fn(&str) -> bool) {
+        let usual = match (self.rights.has(Right::Download), self.rights.has(Right::Upload)) {
+            (true, true) => Rights::ALL,
+            (true, false) => Access::ReadOnly.into(),
+            (false, true) => Access::WriteOnly.into(),
+            (false, false) => Rights::NONE,
         };
-        let (granted, access) = (FileRight::of(self.access), access_name(self.access));
-        for right in granted.iter().filter(|right| !has(**right)) {
-            self.restrict(
-                right.name(),
-                &format!("it lacked this right, which {access} includes"),
-            );
+        for right in usual.iter().filter(|right| is_waived(right.name())) {
+            if !self.rights.has(right) {
+                self.rights = self.rights.or(Rights::of(&[right]));
+                self.notes
+                    .push(format!("waived: {}: it lacked this right", right.name()));
+            }
         }
-        let lost = ALL
+        if is_waived("permissions")
+            && self
+                .folders
+                .iter()
+                .any(|folder| !folder.rights.contains(self.rights))
+        {
+            self.folders
+                .iter_mut()
+                .for_each(|folder| folder.rights = folder.rights.or(self.rights));
+            self.notes
+                .push("waived: permissions: it had fewer rights in some directories".to_owned());
+        }
+    }
+
+    /// Returns the rights and folders here. `path_of` translates a directory of the other machine.
+    pub(super) fn file_rights(
+        &mut self,
+        path_of: impl Fn(&str) -> Result<String, String>,
+    ) -> Result<FileRights, String> {
+        let mut folders = Vec::new();
+        for OldFolder { name, source, rights } in std::mem::take(&mut self.folders) {
+            let path = source.as_ref().and_then(|source| path_of(source).ok());
+            match (&source, &path) {
+                (Some(source), None) => self.notes.push(format!(
+                    "its virtual folder {name} is lost: {source} is not below --strip; add it with account update"
+                )),
+                (Some(source), Some(path)) => {
+                    let note = format!("its folder {name} shows {path}: import the files of {source} there");
+                    self.notes.push(note);
+                }
+                (None, _) => {}
+            }
+            folders.push(Folder {
+                name: name.trim_matches('/').to_owned(),
+                path,
+                rights,
+            });
+        }
+        let rights = FileRights {
+            // A node of an earlier version refuses the field.
+            rights: Some(self.rights).filter(|rights| *rights != self.access.into()),
+            folders,
+        };
+        if rights.anywhere(self.access) == Rights::NONE {
+            return Err("it has no right on files".to_owned());
+        }
+        let limited = rights.rights.map(|rights| ("/", rights));
+        for (name, rights) in limited
             .into_iter()
-            .filter(|right| has(*right) && !granted.contains(right));
-        let lost: Vec<_> = lost.map(FileRight::name).collect();
-        if !lost.is_empty() {
-            self.notes.push(format!(
-                "it loses rights that {access} excludes: {}",
-                lost.join(", ")
-            ));
+            .chain(rights.folders.iter().map(|one| (one.name.as_str(), one.rights)))
+        {
+            let names: Vec<_> = rights.iter().map(Right::name).collect();
+            let allowed = if names.is_empty() {
+                "nothing".to_owned()
+            } else {
+                format!("only {}", names.join(", "))
+            };
+            if rights != Rights::ALL {
+                self.notes
+                    .push(format!("/{} allows {allowed}", name.trim_start_matches('/')));
+            }
         }
+        Ok(rights)
     }
 }
 

@@ -1,5 +1,6 @@
 //! Users in a dump of SFTPGo (`dumpdata`).
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use filegrid_common::calendar::DAY_MS;
@@ -7,9 +8,11 @@ use filegrid_common::registry::{Access, Edit};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::rights::FileRight;
+use super::rights::OldFolder;
 use super::sftpgo_filters::apply_filters;
 use super::{OldAccount, OldPassword, is_listed, read_text};
+use filegrid_common::registry::{Right, Rights};
+use filegrid_tree::TreePath;
 
 /// Parts of a dump that restrict no user.
 const DUMP_HARMLESS: &str = "admins api_keys configs event_actions folders groups roles shares users version";
@@ -103,7 +106,7 @@ fn convert(user: &Value, dump: &Value) -> Result<OldAccount, serde_json::Error> 
             .replace("%username%", &known.username)
             .replace("%role%", &known.role),
     };
-    settings.apply_permissions(&mut account);
+    settings.apply_permissions(&known.username, dump, &mut account);
     settings.apply_limits(&mut account)?;
     let days: i64 = settings.number("expires_in")?.unwrap_or(0);
     let by_group = (days > 0).then(|| known.created_at.saturating_add(days.saturating_mul(DAY_MS)));
@@ -185,37 +188,79 @@ impl<'d> UserSettings<'d> {
         Ok(())
     }
 
-    fn apply_permissions(&self, account: &mut OldAccount) {
+    fn apply_permissions(&self, username: &str, dump: &Value, account: &mut OldAccount) {
         let root = self.primary["permissions"]
             .get("/")
             .unwrap_or(&self.user["permissions"]["/"]);
         account.set_rights(|right| permits(root, right));
-        let granted = FileRight::of(account.access);
-        let paths = self
+        let name_of = |path: &str| TreePath::from_walk(&path.replace("%username%", username));
+        // The user wins over its groups.
+        let mut folders = BTreeMap::new();
+        for (path, permissions) in self
             .all()
             .filter_map(|of| of["permissions"].as_object())
-            .flatten();
-        for (path, permissions) in paths.filter(|(path, _)| *path != "/") {
-            if granted.iter().all(|right| permits(permissions, *right)) {
+            .flatten()
+        {
+            if path.contains(['*', '?', '[']) {
+                account.restrict(
+                    "permissions",
+                    &format!("a folder cannot have a pattern such as {path}"),
+                );
+            } else if path != "/" {
+                let rights: Rights = Right::ALL
+                    .into_iter()
+                    .filter(|right| permits(permissions, *right))
+                    .collect();
+                folders.entry(name_of(path)).or_insert((None, Some(rights)));
+            }
+        }
+        let owners = std::iter::once(&self.user).chain(&self.groups);
+        for folder in owners.flat_map(|of| items(&of["virtual_folders"])) {
+            let name = name_of(folder["virtual_path"].as_str().unwrap_or("?"));
+            // A group has only the name of the folder.
+            let stored = items(&dump["folders"])
+                .find(|stored| stored["name"] == folder["name"])
+                .unwrap_or(folder);
+            let source = stored["mapped_path"]
+                .as_str()
+                .filter(|_| is_default(&stored["filesystem"]["provider"]));
+            if source.is_none() {
                 account.notes.push(format!(
-                    "it has the same rights in {path} as in its root directory"
+                    "its virtual folder {name} is lost: its files are not plain files of that machine"
                 ));
-            } else {
-                account.restrict("permissions", &format!("it had fewer rights in {path}"));
+            }
+            if ["quota_size", "quota_files"]
+                .iter()
+                .any(|quota| folder[quota].as_i64() > Some(0))
+            {
+                account.restrict(
+                    "folder_quota",
+                    &format!("its virtual folder {name} had a quota of its own"),
+                );
+            }
+            let known = &mut folders.entry(name).or_insert((None, None)).0;
+            *known = known
+                .take()
+                .or(source.map(|source| source.replace("%username%", username)));
+        }
+        let mut above: Vec<(TreePath, Rights)> = Vec::new();
+        for (name, (source, rights)) in folders {
+            above.retain(|(directory, _)| name.starts_with(directory));
+            let inherited = above.last().map_or(account.rights, |(_, rights)| *rights);
+            let rights = rights.unwrap_or(inherited);
+            if source.is_some() || rights != inherited {
+                account.folders.push(OldFolder {
+                    name: name.to_string(),
+                    source,
+                    rights,
+                });
+                above.push((name, rights));
             }
         }
     }
 
     /// Notes files that are not in the home directory.
     fn note_storage(&self, account: &mut OldAccount) {
-        let owners = std::iter::once(&self.user).chain(&self.groups);
-        for folder in owners.flat_map(|of| items(&of["virtual_folders"])) {
-            let [path, source] =
-                ["virtual_path", "mapped_path"].map(|key| folder[key].as_str().unwrap_or("?"));
-            account.notes.push(format!(
-                "its virtual folder {path} is lost: import the files of {source} into its root directory"
-            ));
-        }
         let providers = [self.primary, self.user].map(|of| &of["filesystem"]["provider"]);
         if let Some(provider) = providers.into_iter().find(|provider| !is_default(provider)) {
             let note = "its files are not plain files of that machine: download them with a client";
@@ -228,16 +273,16 @@ impl<'d> UserSettings<'d> {
 }
 
 /// Returns true if a list of permissions grants a right.
-fn permits(permissions: &Value, right: FileRight) -> bool {
+fn permits(permissions: &Value, right: Right) -> bool {
     let has = |name: &str| items(permissions).any(|permission| permission == "*" || permission == name);
     match right {
-        FileRight::List => has("list"),
-        FileRight::Download => has("download"),
-        FileRight::Upload => has("upload"),
-        FileRight::CreateDirectory => has("create_dirs"),
-        FileRight::Overwrite => has("overwrite"),
-        FileRight::Delete => has("delete") || has("delete_files") && has("delete_dirs"),
-        FileRight::Rename => has("rename") || has("rename_files") && has("rename_dirs"),
+        Right::List => has("list"),
+        Right::Download => has("download"),
+        Right::Upload => has("upload"),
+        Right::Mkdir => has("create_dirs"),
+        Right::Overwrite => has("overwrite"),
+        Right::Delete => has("delete") || has("delete_files") && has("delete_dirs"),
+        Right::Rename => has("rename") || has("rename_files") && has("rename_dirs"),
     }
 }
 

@@ -1,6 +1,6 @@
 //! Filters of a user of SFTPGo for protocols, file patterns and login methods.
 
-use filegrid_common::registry::{Access, Restrictions};
+use filegrid_common::registry::Restrictions;
 use serde_json::Value;
 
 use super::sftpgo::{NO_EQUIVALENT, items};
@@ -21,12 +21,6 @@ pub(super) fn apply_filters(filters: &[&Value], account: &mut OldAccount) {
             account.restrict(name, NO_EQUIVALENT);
             continue;
         };
-        if name == "file_patterns" && account.access != Access::WriteOnly {
-            account.restrict(
-                name,
-                "here they apply to new files, but not to downloads and deletes",
-            );
-        }
         account
             .equivalents
             .extend(found.into_iter().map(|one| (name, one)));

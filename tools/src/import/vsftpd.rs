@@ -5,7 +5,6 @@ use std::path::Path;
 
 use filegrid_common::registry::Access;
 
-use super::rights::FileRight;
 use super::vsftpd_conf::VsftpdConf;
 use super::{OldAccount, OldPassword, content_lines, read_text};
 
@@ -35,7 +34,7 @@ pub fn read_vsftpd(users: &Path, settings: &Path) -> Result<Vec<OldAccount>, Str
         account.password = password;
         let own = conf.apply(&mut account)?;
         let is_local = own.is_on("virtual_use_local_privs", false) || !own.is_on("guest_enable", false);
-        own.set_rights(&mut account, is_local, FileRight::of(Access::ReadWrite));
+        own.set_rights(&mut account, is_local, Access::ReadWrite.into());
         match own.home(&username) {
             Some(home) => account.home = home,
             None => {

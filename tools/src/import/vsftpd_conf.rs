@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use filegrid_common::registry::Edit;
 
 use super::passwd::system_home;
-use super::rights::FileRight;
 use super::{OldAccount, content_lines, is_listed, read_optional, read_text};
+use filegrid_common::registry::{Right, Rights};
 
 /// Switches that are evaluated here, or that restrict nothing while they are off.
 const SWITCHES: &str = "anon_mkdir_write_enable anon_other_write_enable anon_upload_enable anon_world_readable_only \
@@ -157,27 +157,23 @@ impl VsftpdSettings {
     /// Sets the permission and the rates of an account, at most to the rights in `limit`.
     ///
     /// Users that are not local have the rights of anonymous ones.
-    pub(super) fn set_rights(&self, account: &mut OldAccount, is_local: bool, limit: &[FileRight]) {
+    pub(super) fn set_rights(&self, account: &mut OldAccount, is_local: bool, limit: Rights) {
         let writes = |key| self.is_on("write_enable", false) && (is_local || self.is_on(key, false));
         let has = |right| match right {
-            FileRight::List => {
+            Right::List => {
                 self.is_on("dirlist_enable", true)
                     && self.allows("CWD")
                     && (self.allows("LIST") || self.allows("NLST"))
             }
-            FileRight::Download => self.is_on("download_enable", true) && self.allows("RETR"),
-            FileRight::Upload => writes("anon_upload_enable") && self.allows("STOR"),
-            FileRight::CreateDirectory => writes("anon_mkdir_write_enable") && self.allows("MKD"),
-            FileRight::Overwrite => writes("anon_other_write_enable") && self.allows("STOR"),
-            FileRight::Delete => {
-                writes("anon_other_write_enable") && self.allows("DELE") && self.allows("RMD")
-            }
-            FileRight::Rename => {
-                writes("anon_other_write_enable") && self.allows("RNFR") && self.allows("RNTO")
-            }
+            Right::Download => self.is_on("download_enable", true) && self.allows("RETR"),
+            Right::Upload => writes("anon_upload_enable") && self.allows("STOR"),
+            Right::Mkdir => writes("anon_mkdir_write_enable") && self.allows("MKD"),
+            Right::Overwrite => writes("anon_other_write_enable") && self.allows("STOR"),
+            Right::Delete => writes("anon_other_write_enable") && self.allows("DELE") && self.allows("RMD"),
+            Right::Rename => writes("anon_other_write_enable") && self.allows("RNFR") && self.allows("RNTO"),
         };
-        account.set_rights(|right| limit.contains(&right) && has(right));
-        if !is_local && has(FileRight::Download) && self.is_on("anon_world_readable_only", true) {
+        account.set_rights(|right| limit.has(right) && has(right));
+        if !is_local && has(Right::Download) && self.is_on("anon_world_readable_only", true) {
             account.restrict(
                 "anon_world_readable_only",
                 "it could download only files that everybody may read",

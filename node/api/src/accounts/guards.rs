@@ -1,48 +1,37 @@
-//! Guards of an account or API user: its limits, restrictions and second factor.
+//! Guards of a caller: its limits, restrictions and second factor.
 //!
 //! Whoever manages accounts could remove these from its own account, or create a manager without them: an account with
-//! management scopes. So a caller gives no manager a guard that is looser than its own.
+//! management scopes, directly or by an API user or a provider. So a caller gives no manager a guard that is looser
+//! than its own.
 
-use filegrid_auth::{Principal, Scopes};
+use filegrid_auth::Principal;
 use filegrid_base::error::Error;
 use filegrid_base::error_code::ErrorCode;
 use filegrid_common::registry::{
-    Account, AccountChange, Edit, Limits, LoginChange, NewAccount, Registry, Restrictions, parse_network,
+    Account, AccountChange, ApiUser, Edit, Guards, Limits, LoginChange, NewAccount, Registry, Scope, Scopes,
 };
 
-#[derive(Default, PartialEq)]
-pub(super) struct Guards {
-    limits: Limits,
-    restrictions: Restrictions,
-    require_totp: bool,
-}
+/// Present guards of a caller.
+pub(crate) struct CallerGuards(Guards);
 
-impl Guards {
-    /// Returns the present guards of a caller.
+impl CallerGuards {
+    /// Returns the guards of a caller.
     ///
     /// # Errors
     ///
     /// [`Error::Forbidden`] if the caller was deleted during its request.
-    pub(super) fn of_caller(registry: &Registry, caller: &Principal) -> Result<Self, Error> {
+    pub(crate) fn of(registry: &Registry, caller: &Principal) -> Result<Self, Error> {
         let guards = match caller.account {
             Some(id) => registry
                 .account(caller.association, id)
-                .map(|account| Self::of(account)),
+                .map(|account| Guards::from(&**account)),
             None => registry.user(caller.association, &caller.access_key).map(|user| {
-                let mut guards = Self::default();
+                let mut guards = user.guards.as_deref().cloned().unwrap_or_default();
                 guards.restrictions.expires_at = user.expires_at;
                 guards
             }),
         };
-        guards.ok_or_else(Principal::changed_rights)
-    }
-
-    fn of(account: &Account) -> Self {
-        Self {
-            limits: account.limits.clone(),
-            restrictions: account.restrictions.clone(),
-            require_totp: account.logins.require_totp,
-        }
+        guards.map(Self).ok_or_else(Principal::changed_rights)
     }
 
     /// Gives a new manager these guards where it has none.
@@ -54,47 +43,97 @@ impl Guards {
         if !manages(account.logins.scopes) {
             return Ok(());
         }
-        self.fill(account, self);
-        let new = Self {
-            limits: account.limits.clone(),
-            restrictions: account.restrictions.clone(),
-            require_totp: account.logins.require_totp,
-        };
-        refuse(new.looser_than(self).next())
+        refuse(self.fill(account, &self.0).looser_than(&self.0).next())
     }
 
     /// Lets the replacement of a manager keep the guards that it may have inherited from the caller.
     pub(super) fn keep_inherited(&self, old: &Account, new: &mut NewAccount) {
         if manages(old.logins.scopes) {
-            self.fill(new, &Self::of(old));
+            self.fill(new, &old.into());
         }
     }
 
-    /// Gives an account the values of `source` for those of these guards that it lacks.
-    fn fill(&self, account: &mut NewAccount, source: &Self) {
-        macro_rules! fill {
-            ($part:ident: $($field:ident),+) => {$(
-                fill(&mut account.$part.$field, &self.$part.$field, &source.$part.$field);
-            )+};
+    /// Fills those of these guards that an account lacks from `source`, and returns all its guards.
+    fn fill(&self, account: &mut NewAccount, source: &Guards) -> Guards {
+        let mut new = Guards {
+            limits: account.limits.clone(),
+            restrictions: account.restrictions.clone(),
+            require_totp: account.logins.require_totp,
+        };
+        new.fill(&self.0, source);
+        account.limits = new.limits.clone();
+        account.restrictions = new.restrictions.clone();
+        account.logins.require_totp = new.require_totp;
+        new
+    }
+
+    /// Returns the new guards of an API user whose SecretKey the caller gets, or that gets these scopes.
+    ///
+    /// `None` if the API user needs no other ones.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Forbidden`] if it has a looser one.
+    pub(crate) fn for_user(
+        &self,
+        old: Option<&ApiUser>,
+        scopes: Scopes,
+    ) -> Result<Option<Box<Guards>>, Error> {
+        let creates_managers = [Scope::AccountCreate, Scope::AccountUpdate, Scope::UserManage];
+        if !creates_managers.iter().any(|scope| scopes.has(*scope)) {
+            return Ok(None);
         }
-        fn fill<T: Clone + Default + PartialEq>(value: &mut T, own: &T, source: &T) {
-            if *value == T::default() && *own != T::default() {
-                value.clone_from(source);
-            }
+        // An API user has an end date of its own.
+        let mut own = self.0.clone();
+        own.restrictions.expires_at = None;
+        let old = old
+            .and_then(|user| user.guards.as_deref())
+            .cloned()
+            .unwrap_or_default();
+        let mut new = old.clone();
+        new.fill(&own, &own);
+        refuse(new.looser_than(&own).next())?;
+        Ok((new != old).then(|| Box::new(new)))
+    }
+
+    /// Checks a rule by which a provider creates managers. The provider checks its own second factors.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Forbidden`], which names the field.
+    pub(crate) fn check_rule(&self, limits: Limits) -> Result<(), Error> {
+        let mut granted = Guards {
+            limits,
+            require_totp: true,
+            ..Guards::default()
+        };
+        // Such an account has no password, so SSH needs the provider's login for each key.
+        granted.restrictions.require_key_and_password = true;
+        refuse(granted.looser_than(&self.0).next())
+    }
+
+    /// Checks that the caller may delete or release the account of a provider.
+    ///
+    /// The person's next login would create another account, without the guards that an administrator has set.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Forbidden`], which names the field.
+    pub(super) fn check_release(&self, account: &Account) -> Result<(), Error> {
+        if account.logins.identity.is_none() || !manages(account.logins.scopes) {
+            return Ok(());
         }
-        fill!(limits: max_bytes, max_files, max_sessions, allowed_networks);
-        fill!(limits: upload_bytes_per_second, download_bytes_per_second);
-        fill!(restrictions: expires_at, protocols, allowed_names, denied_names, require_key_and_password);
-        fill(
-            &mut account.logins.require_totp,
-            &self.require_totp,
-            &source.require_totp,
-        );
+        let lost: Vec<_> = Guards::default().looser_than(&account.into()).collect();
+        refuse(
+            Guards::default()
+                .looser_than(&self.0)
+                .find(|field| lost.contains(field)),
+        )
     }
 
     /// Makes a checked change fail or win if another one comes between, so that two cannot add up to more.
-    pub(super) fn pin(&self, account: &Account, change: &mut AccountChange) {
-        if *self == Self::default() {
+    pub(super) fn pin(&self, caller: &Principal, account: &Account, change: &mut AccountChange) {
+        if self.0 == Guards::default() && caller.view.is_none() {
             return;
         }
         // Limits do not change the version.
@@ -118,8 +157,8 @@ impl Guards {
     ///
     /// [`Error::Forbidden`], which names the field.
     pub(super) fn check_change(&self, account: &Account, change: &AccountChange) -> Result<(), Error> {
-        let (old, mut scopes) = (Self::of(account), account.logins.scopes);
-        let mut new = Self {
+        let (old, mut scopes) = (Guards::from(account), account.logins.scopes);
+        let mut new = Guards {
             limits: old.limits.with(&change.limits),
             restrictions: old.restrictions.with(&change.restrictions),
             require_totp: old.require_totp,
@@ -138,101 +177,27 @@ impl Guards {
         let counts_all = sets_credentials(account, change) || gains_scopes;
         let loosened: Vec<_> = new.looser_than(&old).collect();
         refuse(
-            new.looser_than(self)
+            new.looser_than(&self.0)
                 .find(|field| counts_all || loosened.contains(field)),
         )
     }
-
-    /// Returns the fields that allow something which those of `other` do not.
-    fn looser_than(&self, other: &Self) -> impl Iterator<Item = &'static str> {
-        let Limits {
-            max_bytes,
-            max_files,
-            max_sessions,
-            allowed_networks,
-            upload_bytes_per_second: upload_rate,
-            download_bytes_per_second: download_rate,
-        } = &self.limits;
-        let Restrictions {
-            expires_at,
-            protocols,
-            allowed_names,
-            denied_names,
-            require_key_and_password,
-        } = &self.restrictions;
-        let (limits, rules) = (&other.limits, &other.restrictions);
-        let is_inside = |inner: &&String, outer: &&String| {
-            let both = parse_network(inner).ok().zip(parse_network(outer).ok());
-            both.is_some_and(|(inner, outer)| outer.contains(&inner))
-        };
-        [
-            ("MaxBytes", exceeds(*max_bytes, limits.max_bytes)),
-            ("MaxFiles", exceeds(*max_files, limits.max_files)),
-            ("MaxSessions", exceeds(*max_sessions, limits.max_sessions)),
-            (
-                "UploadBytesPerSecond",
-                exceeds(*upload_rate, limits.upload_bytes_per_second),
-            ),
-            (
-                "DownloadBytesPerSecond",
-                exceeds(*download_rate, limits.download_bytes_per_second),
-            ),
-            (
-                "AllowedNetworks",
-                allows_more(allowed_networks, &limits.allowed_networks, is_inside),
-            ),
-            ("ExpiresAt", exceeds(*expires_at, rules.expires_at)),
-            (
-                "Protocols",
-                allows_more(protocols, &rules.protocols, PartialEq::eq),
-            ),
-            (
-                "AllowedNames",
-                allows_more(allowed_names, &rules.allowed_names, PartialEq::eq),
-            ),
-            (
-                "DeniedNames",
-                !rules
-                    .denied_names
-                    .iter()
-                    .all(|pattern| denied_names.contains(pattern)),
-            ),
-            (
-                "RequireKeyAndPassword",
-                rules.require_key_and_password && !require_key_and_password,
-            ),
-            ("RequireTotp", other.require_totp && !self.require_totp),
-        ]
-        .into_iter()
-        .filter_map(|(field, is_looser)| is_looser.then_some(field))
-    }
 }
 
-/// Returns true if a change sets a password or other keys, or removes the second factor.
+/// Returns true if a change sets a password, keys, an address or a provider, or removes TOTP.
 pub(super) fn sets_credentials(account: &Account, change: &AccountChange) -> bool {
+    let opens = |step: &LoginChange| {
+        matches!(
+            step,
+            LoginChange::Totp(None) | LoginChange::Email(Some(_)) | LoginChange::Identity(_)
+        )
+    };
     matches!(change.password_hash, Edit::Set(_))
         || matches!(&change.rsa_key, Edit::Set(keys) if Some(keys) != account.rsa_key.as_ref())
-        || change.logins.contains(&LoginChange::Totp(None))
+        || change.logins.iter().any(opens)
 }
 
 fn manages(scopes: Scopes) -> bool {
     scopes != Scopes::default()
-}
-
-/// Compares two limits, where `None` is unlimited.
-fn exceeds<T: Ord>(limit: Option<T>, other: Option<T>) -> bool {
-    other.is_some_and(|other| limit.is_none_or(|limit| limit > other))
-}
-
-/// Compares two lists of what is allowed, where an empty one allows everything.
-fn allows_more<L: IntoIterator + Copy>(
-    list: L,
-    other: L,
-    is_inside: impl Fn(&L::Item, &L::Item) -> bool,
-) -> bool {
-    let is_empty = |list: L| list.into_iter().next().is_none();
-    let is_covered = |entry: L::Item| other.into_iter().any(|outer| is_inside(&entry, &outer));
-    !is_empty(other) && (is_empty(list) || !list.into_iter().all(is_covered))
 }
 
 fn refuse(field: Option<&str>) -> Result<(), Error> {

@@ -2,7 +2,11 @@
 //!
 //! An API user with a root sees and creates only accounts below it. No account so has more files than its creator.
 
+mod app_passwords;
+mod binding;
+mod folders;
 mod guards;
+pub(crate) mod invitations;
 pub(crate) mod request;
 mod restrictions;
 mod section;
@@ -16,21 +20,24 @@ use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{Party, Slice};
 use filegrid_base::limits::PATH_MAX_BYTES;
 use filegrid_common::registry::{
-    Access, Account, AccountChange, AccountLogins, Edit, Limits, LoginChange, ObjectId, Registry,
-    RegistryCommand, RestrictionsChange, Scopes,
+    Access, Account, AccountChange, AccountLogins, Edit, FileRightsChange, Limits, LoginChange, NewAccount,
+    ObjectId, Registry, RegistryCommand, RestrictionsChange, Rights, Scopes,
 };
 use filegrid_http::exchange::Exchange;
 use filegrid_tree::{AssociationId, PathError, TreePath};
 use serde::Serialize;
 use uuid::Uuid;
 
-use self::guards::{Guards, sets_credentials};
+use self::guards::sets_credentials;
 use self::request::{AccountRequest, create, missing_field};
 use crate::request::body;
 use crate::response::OK;
 use crate::response::json_array::JsonArray;
-use crate::{Api, require_all, root_prefix, sees_root, strip_root};
+use crate::{Api, shown_root};
 
+pub(crate) use self::folders::FileRightsJson;
+use self::folders::{inherit_restrictions, require_file_rights, require_file_scopes};
+pub(crate) use self::guards::CallerGuards;
 pub(crate) use self::restrictions::RestrictionsJson;
 pub(crate) use self::section::AccountSection;
 
@@ -41,7 +48,11 @@ struct AccountJson<'a> {
     id: u64,
     username: &'a str,
     access_rights: Access,
-    chroot: &'a str,
+    chroot: String,
+    #[serde(flatten)]
+    file_rights: FileRightsJson,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_login_at: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     description: Option<&'a str>,
     enabled: bool,
@@ -99,6 +110,10 @@ pub(crate) struct LoginsJson {
     has_totp: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     provider: Option<Uuid>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    email: Option<String>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    must_change_password: bool,
 }
 
 impl From<&AccountLogins> for LoginsJson {
@@ -108,6 +123,8 @@ impl From<&AccountLogins> for LoginsJson {
             self_service: logins.self_service,
             require_totp: logins.require_totp,
             has_totp: logins.totp.is_some(),
+            email: logins.email.clone(),
+            must_change_password: logins.must_change_password,
             provider: logins.identity.as_ref().map(|person| person.provider),
         }
     }
@@ -130,18 +147,17 @@ impl Api {
     ) -> Result<(), Error> {
         let association = principal.association;
         let mut request: AccountRequest = body::read(exchange).await?;
-        if let Some(access) = request.access_rights {
-            check_rights(&principal, access, request.scopes)?;
-        }
-        request.chroot = parse_chroot(&principal, request.chroot)?;
+        check_new(&principal, &mut request)?;
+        request.await_invitation()?;
         let password_hash = request.hash_password(&self.registrar, association).await?;
         let mut account = request.into_new(password_hash, &exchange.author())?;
-        Guards::of_caller(&self.registrar.current(), &principal)?.pass_on(&mut account)?;
+        limit_to_caller(&principal, &mut account)?;
+        CallerGuards::of(&self.registrar.current(), &principal)?.pass_on(&mut account)?;
         let id = create(&self.registrar, association, account, exchange.author()).await?;
-        let (account, prefix) = (self.visible_account(&principal, id)?, root_prefix(&principal));
+        let account = self.visible_account(&principal, id)?;
         let created = AccountJson {
             description: None,
-            ..describe(&self.registrar.current(), &prefix, &account)
+            ..describe(&self.registrar.current(), &principal, &account)
         };
         self.json_of(exchange, &created).await
     }
@@ -154,13 +170,12 @@ impl Api {
         let registry = self.registrar.current();
         let association = registry.association_state(principal.association);
         let accounts = association.into_iter().flat_map(|state| state.accounts());
-        let prefix = root_prefix(&principal);
         let mut array = JsonArray::start(self, exchange).await?;
         let party = Party::Association(principal.association);
         let mut slice = Slice::begin(party).await;
         for account in accounts {
-            if sees_root(&principal, &account.chroot) {
-                array.push(&describe(&registry, &prefix, account));
+            if shown_root(&principal, &account.chroot).is_some() {
+                array.push(&describe(&registry, &principal, account));
             }
             if slice.is_over() {
                 array.send_full_piece(exchange).await?;
@@ -177,14 +192,13 @@ impl Api {
     ) -> Result<(), Error> {
         let id = account_id(exchange.parameter(0))?;
         let account = self.visible_account(&principal, id)?;
-        let prefix = root_prefix(&principal);
         let found = AccountJson {
             details: Some(Details {
                 association_key: account.association,
                 rsa_key: account.rsa_key.as_deref(),
                 publish_unconfirmed: account.publish_unconfirmed,
             }),
-            ..describe(&self.registrar.current(), &prefix, &account)
+            ..describe(&self.registrar.current(), &principal, &account)
         };
         self.json_of(exchange, &found).await
     }
@@ -200,21 +214,19 @@ impl Api {
         // Null changes nothing here.
         request.password = request.password.filter(Option::is_some);
         request.rsa_key = request.rsa_key.filter(Option::is_some);
-        if opens_files(&request, &account.logins) {
-            let scopes = request.scopes.unwrap_or(account.logins.scopes);
-            check_rights(
-                &principal,
-                request.access_rights.unwrap_or(account.access),
-                Some(scopes),
-            )?;
-        }
-        request.chroot = parse_chroot(&principal, request.chroot)?;
+        let is_opening = opens_files(&request, &account.logins);
+        request.resolve_paths(&principal)?;
         let association = account.association;
+        let binding = self.binding(&principal, &account, &mut request)?;
         let password_hash = request.hash_password(&self.registrar, association).await?;
         let mut change = request.into_change(password_hash, &account.logins)?;
-        let guards = Guards::of_caller(&self.registrar.current(), &principal)?;
+        if let Some(binding) = binding {
+            binding.add_to(&mut change);
+        }
+        check_new_rights(&principal, &account, &mut change, is_opening)?;
+        let guards = CallerGuards::of(&self.registrar.current(), &principal)?;
         check_change((&principal, &guards), &account, &change)?;
-        guards.pin(&account, &mut change);
+        guards.pin(&principal, &account, &mut change);
         let command = RegistryCommand::UpdateAccount {
             association,
             id,
@@ -230,60 +242,116 @@ impl Api {
         principal: Rc<Principal>,
     ) -> Result<(), Error> {
         let id = account_id(exchange.parameter(0))?;
-        let association = self.visible_account(&principal, id)?.association;
+        let account = self.visible_account(&principal, id)?;
+        CallerGuards::of(&self.registrar.current(), &principal)?.check_release(&account)?;
+        let association = account.association;
         let command = RegistryCommand::DeleteAccount { association, id };
         self.registrar.submit_by(exchange.author(), command).await?;
         self.json(exchange, 200, OK.to_vec()).await
     }
 
     /// Returns an account, if the API user may see it.
-    fn visible_account(&self, principal: &Principal, id: u64) -> Result<Arc<Account>, Error> {
+    pub(crate) fn visible_account(&self, principal: &Principal, id: u64) -> Result<Arc<Account>, Error> {
         let registry = self.registrar.current();
         let account = registry.account(principal.association, id);
         account
-            .filter(|account| sees_root(principal, &account.chroot))
+            .filter(|account| shown_root(principal, &account.chroot).is_some())
             .cloned()
             .ok_or_else(|| Error::NotFound(format!("the FTP account {id} does not exist")))
     }
 }
 
-fn account_id(text: &str) -> Result<u64, Error> {
+pub(crate) fn account_id(text: &str) -> Result<u64, Error> {
     text.parse()
         .map_err(|_| Error::BadRequest(format!("{text} is no Id: it is a number")))
-}
-
-/// Returns the path in the tree for the `Chroot` of a request, if it has one.
-fn parse_chroot(principal: &Principal, text: Option<String>) -> Result<Option<String>, Error> {
-    text.map(|text| parse_root(principal, "Chroot", &text))
-        .transpose()
 }
 
 /// Returns the path in the tree for a root directory below that of the caller.
 pub(crate) fn parse_root(principal: &Principal, field: &str, text: &str) -> Result<String, Error> {
     let refused = |error: PathError| Error::BadRequest(format!("{field}: {error}"));
     let path = TreePath::parse_chroot(text).map_err(refused)?;
-    let joined = principal.root.join(&path).to_string();
+    let hidden = || {
+        Error::BadRequest(format!(
+            "{field}: a folder of yours shows this directory; use the name of the folder"
+        ))
+    };
+    let joined = principal.locate(&path).ok_or_else(hidden)?.to_string();
     if joined.len() > PATH_MAX_BYTES {
         return Err(refused(PathError::TooLong));
     }
     Ok(joined)
 }
 
-/// Checks that the API user has the file scopes and management scopes that an account grants.
-fn check_rights(principal: &Principal, access: Access, scopes: Option<Scopes>) -> Result<(), Error> {
-    require_all(principal, access.file_scopes())?;
-    principal.require_grantable(scopes.unwrap_or_default())
+/// Checks the scopes for a new account before its password is hashed, and resolves its paths.
+fn check_new(caller: &Principal, request: &mut AccountRequest) -> Result<(), Error> {
+    let rights = request
+        .rights
+        .apply_to(None)
+        .or(request.access_rights.map(Rights::from));
+    require_file_scopes(caller, rights.unwrap_or_default())?;
+    caller.require_grantable(request.scopes.unwrap_or_default())?;
+    request.resolve_paths(caller)
+}
+
+/// Gives a new account the restrictions of the caller's folders, and refuses any further right.
+fn limit_to_caller(caller: &Principal, account: &mut NewAccount) -> Result<(), Error> {
+    let root = (account.access, account.chroot.as_str());
+    inherit_restrictions(caller, root, &mut account.file_rights)?;
+    require_file_rights(caller, root, &account.file_rights)
+}
+
+/// Works like [`limit_to_caller`] for a change that gives further rights, or that `is_opening`.
+fn check_new_rights(
+    caller: &Principal,
+    account: &Account,
+    change: &mut AccountChange,
+    is_opening: bool,
+) -> Result<(), Error> {
+    let root = (
+        change.access.unwrap_or(account.access),
+        change.chroot.as_ref().unwrap_or(&account.chroot).as_str(),
+    );
+    let mut rights = account.file_rights.with(
+        &change.file_rights,
+        change.access.filter(|new| *new != account.access),
+    );
+    if account.logins.identity.is_some()
+        && change.file_rights != FileRightsChange::default()
+        && rights != account.file_rights
+    {
+        let detail =
+            "Folders: the rules of the provider set the Rights and Folders of this account; change those";
+        return Err(Error::BadRequest(detail.to_owned()));
+    }
+    let gains = !account
+        .view()?
+        .excess_of(&rights.view(root.0, root.1)?)
+        .is_empty();
+    if !is_opening && !gains {
+        return Ok(());
+    }
+    if gains && caller.view.is_some() {
+        inherit_restrictions(caller, root, &mut rights)?;
+        change.file_rights = rights.clone().into();
+    }
+    require_file_rights(caller, root, &rights)?;
+    let granted = change.logins.iter().find_map(|step| match step {
+        LoginChange::Scopes(scopes) => Some(*scopes),
+        _ => None,
+    });
+    caller.require_grantable(granted.unwrap_or(account.logins.scopes))
 }
 
 /// Checks that a change gives the caller neither the rights of the account, nor looser guards.
 fn check_change(
-    (caller, guards): (&Principal, &Guards),
+    (caller, guards): (&Principal, &CallerGuards),
     account: &Account,
     change: &AccountChange,
 ) -> Result<(), Error> {
     if sets_credentials(account, change) {
         // Also those that the same change removes: its owner may get them back, and the password would stay.
-        check_rights(caller, account.access, Some(account.logins.scopes))?;
+        require_file_rights(caller, (account.access, &account.chroot), &account.file_rights)?;
+        caller.require_grantable(account.logins.scopes)?;
         if caller.account == Some(account.id) {
             caller.require_fresh_login()?;
         }
@@ -298,7 +366,10 @@ fn check_change(
 fn opens_files(request: &AccountRequest, old: &AccountLogins) -> bool {
     let opens = |change: &LoginChange| match change {
         LoginChange::Scopes(scopes) => scopes.and(old.scopes) != *scopes,
-        other => *other != LoginChange::SelfService(false),
+        LoginChange::SelfService(false)
+        | LoginChange::Email(None)
+        | LoginChange::MustChangePassword(true) => false,
+        _ => true,
     };
     let sets = |text: &Option<Option<String>>| matches!(text, Some(Some(text)) if !text.is_empty());
     request.username.is_some()
@@ -313,12 +384,14 @@ fn opens_files(request: &AccountRequest, old: &AccountLogins) -> bool {
         || request.login_changes(old).iter().any(opens)
 }
 
-fn describe<'a>(registry: &Registry, prefix: &str, account: &'a Account) -> AccountJson<'a> {
+fn describe<'a>(registry: &Registry, caller: &Principal, account: &'a Account) -> AccountJson<'a> {
     AccountJson {
         id: account.id,
         username: &account.username,
         access_rights: account.access,
-        chroot: strip_root(prefix, &account.chroot),
+        chroot: shown_root(caller, &account.chroot).unwrap_or_default(),
+        file_rights: FileRightsJson::new(&account.file_rights, |path| shown_root(caller, path)),
+        last_login_at: account.last_login_at,
         description: Some(&account.description),
         enabled: account.enabled,
         login: registry.login_of(account.association, &account.username),

@@ -2,19 +2,24 @@
 
 use std::collections::BTreeSet;
 
-use filegrid_auth::RegistryWriter;
 use filegrid_auth::limits::PASSWORD_MAX_BYTES;
+use filegrid_auth::{Principal, RegistryWriter};
 use filegrid_base::clock;
 use filegrid_base::error::Error;
+use filegrid_common::credentials::random_text;
 use filegrid_common::public_keys;
 use filegrid_common::registry::{
-    Access, AccountChange, AccountLogins, AccountProtocol, Author, Edit, Limits, LimitsChange, LoginChange,
-    NewAccount, Outcome, RegistryCommand, Restrictions, RestrictionsChange, Scopes,
+    Access, AccountChange, AccountLogins, AccountProtocol, Author, Edit, FileRights, FileRightsChange,
+    Limits, LimitsChange, LoginChange, NewAccount, Outcome, Registry, RegistryCommand, Restrictions,
+    RestrictionsChange, Rights, Scopes,
 };
 use filegrid_tree::AssociationId;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
+use uuid::Uuid;
 
+use super::folders::{FolderJson, rights_edit};
+use super::parse_root;
 use super::restrictions::{protocols_edit, time_edit};
 use crate::request::body;
 
@@ -69,6 +74,23 @@ pub(crate) struct AccountRequest {
     denied_names: Edit<Vec<String>>,
     #[serde(deserialize_with = "body::flag")]
     require_key_and_password: Option<bool>,
+    #[serde(deserialize_with = "body::flag")]
+    strict_names: Option<bool>,
+    #[serde(deserialize_with = "rights_edit")]
+    pub(super) rights: Edit<Rights>,
+    #[serde(deserialize_with = "body::nullable")]
+    pub(super) folders: Option<Option<Vec<FolderJson>>>,
+    #[serde(deserialize_with = "body::nullable")]
+    email: Option<Option<String>>,
+    #[serde(deserialize_with = "body::flag")]
+    must_change_password: Option<bool>,
+    /// True for a new account that gets its password by an invitation.
+    #[serde(deserialize_with = "body::flag")]
+    await_invitation: Option<bool>,
+    /// ID of the provider to which a change binds the account; an empty text releases it.
+    pub(super) provider: Option<String>,
+    /// `sub` of the person at that provider.
+    pub(super) subject: Option<String>,
     pub(super) scopes: Option<Scopes>,
     #[serde(deserialize_with = "body::flag")]
     self_service: Option<bool>,
@@ -82,7 +104,7 @@ pub(crate) struct AccountRequest {
     has_password: IgnoredAny,
     has_key: IgnoredAny,
     has_totp: IgnoredAny,
-    provider: IgnoredAny,
+    last_login_at: IgnoredAny,
     usage: IgnoredAny,
     created_at: IgnoredAny,
     created_by: IgnoredAny,
@@ -90,20 +112,41 @@ pub(crate) struct AccountRequest {
 }
 
 impl AccountRequest {
+    /// Returns the provider that the request asks for: `Some(None)` for none, `None` for no change.
+    pub(super) fn provider(&self) -> Result<Option<Option<Uuid>>, Error> {
+        let parse = |text: &str| (!text.is_empty()).then(|| Uuid::try_parse(text)).transpose();
+        let provider = self.provider.as_deref().map(parse).transpose();
+        provider.map_err(|_| Error::BadRequest("Provider: expected the ID of a provider".to_owned()))
+    }
+
+    /// Refuses another provider where nothing would bind the account.
+    fn refuse_binding(&self, present: Option<Uuid>) -> Result<(), Error> {
+        if self.provider()?.is_none_or(|provider| provider == present) {
+            return Ok(());
+        }
+        Err(Error::BadRequest(
+            "Provider: only PATCH /ftpaccounts binds or releases an account".to_owned(),
+        ))
+    }
+
     /// Hashes a new password, and returns the change of the stored hash.
     pub(crate) async fn hash_password(
         &mut self,
         registrar: &RegistryWriter,
         association: AssociationId,
     ) -> Result<Edit, Error> {
-        match self.take_password()? {
+        match self.take_password(&registrar.current(), association)? {
             Edit::Set(password) => registrar.hash(association, password).await.map(Edit::Set),
             other => Ok(other),
         }
     }
 
     /// Checks a new password, and returns the change with the password in the clear.
-    pub(super) fn take_password(&mut self) -> Result<Edit, Error> {
+    pub(super) fn take_password(
+        &mut self,
+        registry: &Registry,
+        association: AssociationId,
+    ) -> Result<Edit, Error> {
         if self.password_hash.is_some() {
             return Err(Error::BadRequest(
                 "PasswordHash: only operators can send it, for a new account".to_owned(),
@@ -112,22 +155,63 @@ impl AccountRequest {
         let password = edit_of(self.password.take());
         if let Edit::Set(password) = &password {
             check_password(password)?;
+            check_length("Password", password, min_password_length(registry, association))?;
         }
         Ok(password)
     }
 
+    /// Gives a new account without credentials a password that nobody knows, if an invitation is to follow.
+    pub(crate) fn await_invitation(&mut self) -> Result<(), Error> {
+        let is_set = |text: &Option<Option<String>>| matches!(text, Some(Some(text)) if !text.is_empty());
+        let has_credentials = is_set(&self.password) || is_set(&self.rsa_key) || self.password_hash.is_some();
+        if !has_credentials && (is_set(&self.email) || self.await_invitation == Some(true)) {
+            self.password = Some(Some(unknown_password()?));
+        }
+        Ok(())
+    }
+
+    /// Replaces the paths of the caller by those of the tree.
+    pub(super) fn resolve_paths(&mut self, caller: &Principal) -> Result<(), Error> {
+        if let Some(chroot) = &mut self.chroot {
+            *chroot = parse_root(caller, "Chroot", chroot)?;
+        }
+        let folders = self.folders.iter_mut().flatten().flatten();
+        for path in folders
+            .filter_map(|folder| folder.path.as_mut())
+            .filter(|path| !path.is_empty())
+        {
+            *path = parse_root(caller, "Folders", path)?;
+        }
+        Ok(())
+    }
+
+    fn file_rights(&self) -> Result<FileRightsChange, Error> {
+        let stored =
+            |folders: &Option<Vec<FolderJson>>| folders.iter().flatten().map(FolderJson::to_stored).collect();
+        Ok(FileRightsChange {
+            rights: self.rights.clone(),
+            folders: self.folders.as_ref().map(stored).transpose()?,
+        })
+    }
+
     /// Returns a new account, with defaults for the absent fields.
     pub(crate) fn into_new(self, password_hash: Edit, author: &Author) -> Result<NewAccount, Error> {
+        self.refuse_binding(None)?;
         let logins = AccountLogins {
             scopes: self.scopes.unwrap_or_default(),
             self_service: self.self_service.unwrap_or(false),
             require_totp: self.require_totp.unwrap_or(false),
+            email: edit_of(self.email.clone()).apply_to(None),
+            must_change_password: self.must_change_password.unwrap_or(false),
             ..AccountLogins::default()
         };
         let change = self.into_change(password_hash, &logins)?;
+        let file_rights = FileRights::default().with(&change.file_rights, None);
+        let access = change.access.or(file_rights.rights.map(Access::from));
         Ok(NewAccount {
+            file_rights,
             username: change.username.ok_or_else(|| missing_field("Username"))?,
-            access: change.access.ok_or_else(|| missing_field("AccessRights"))?,
+            access: access.ok_or_else(|| missing_field("AccessRights"))?,
             chroot: change.chroot.ok_or_else(|| missing_field("Chroot"))?,
             password_hash: change.password_hash.apply_to(None),
             rsa_key: change.rsa_key.apply_to(None),
@@ -159,6 +243,15 @@ impl AccountRequest {
             self.require_totp
                 .filter(|new| *new != old.require_totp)
                 .map(LoginChange::RequireTotp),
+            self.email
+                .clone()
+                .map(|new| new.filter(|address| !address.is_empty()))
+                .filter(|new| *new != old.email)
+                .map(LoginChange::Email),
+            // A new password ends the duty to change it, unless the request repeats that.
+            self.must_change_password
+                .filter(|new| *new || old.must_change_password)
+                .map(LoginChange::MustChangePassword),
             (self.reset_totp == Some(true) && old.totp.is_some()).then_some(LoginChange::Totp(None)),
         ];
         changes.into_iter().flatten().collect()
@@ -170,6 +263,7 @@ impl AccountRequest {
             protocols: self.protocols.clone(),
             allowed_names: self.allowed_names.clone(),
             denied_names: self.denied_names.clone(),
+            strict_names: self.strict_names,
             require_key_and_password: self.require_key_and_password,
         }
     }
@@ -180,9 +274,11 @@ impl AccountRequest {
         password_hash: Edit,
         old: &AccountLogins,
     ) -> Result<AccountChange, Error> {
+        self.refuse_binding(old.identity.as_ref().map(|person| person.provider))?;
         Ok(AccountChange {
             logins: self.login_changes(old),
             restrictions: self.restrictions(),
+            file_rights: self.file_rights()?,
             username: self.username,
             access: self.access_rights,
             chroot: self.chroot,
@@ -243,6 +339,28 @@ pub(crate) fn check_password(password: &str) -> Result<(), Error> {
         ));
     }
     Ok(())
+}
+
+/// Returns the number of characters that an association demands of new passwords.
+pub(crate) fn min_password_length(registry: &Registry, association: AssociationId) -> usize {
+    let state = registry.association_state(association);
+    state
+        .and_then(|state| state.association().min_password_length)
+        .unwrap_or(0) as usize
+}
+
+pub(crate) fn check_length(field: &str, password: &str, min_count: usize) -> Result<(), Error> {
+    if password.chars().count() < min_count {
+        return Err(Error::BadRequest(format!(
+            "{field}: shorter than {min_count} characters"
+        )));
+    }
+    Ok(())
+}
+
+/// Returns a password that is stored only as a hash, and is longer than any minimum.
+pub(super) fn unknown_password() -> Result<String, Error> {
+    random_text(48).map_err(Error::Internal)
 }
 
 /// Returns the change for a new value. Null and an empty one remove the old value.

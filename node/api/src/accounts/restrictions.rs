@@ -23,6 +23,8 @@ pub(crate) struct RestrictionsJson<'a> {
     denied_names: &'a [String],
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     require_key_and_password: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    strict_names: bool,
 }
 
 impl<'a> From<&'a Restrictions> for RestrictionsJson<'a> {
@@ -32,6 +34,7 @@ impl<'a> From<&'a Restrictions> for RestrictionsJson<'a> {
             protocols: &restrictions.protocols,
             allowed_names: &restrictions.allowed_names,
             denied_names: &restrictions.denied_names,
+            strict_names: restrictions.strict_names,
             require_key_and_password: restrictions.require_key_and_password,
         }
     }

@@ -1,16 +1,16 @@
 //! Accounts in configurations.
 
-use filegrid_auth::Scope;
+use filegrid_auth::{Scope, is_inside};
 use filegrid_base::error::Error;
 use filegrid_common::registry::{
-    AccountChange, AccountLogins, Edit, LoginChange, NewAccount, ObjectId, Registry, RegistryCommand, Row,
+    Account, AccountChange, AccountLogins, Edit, LoginChange, NewAccount, ObjectId, Registry,
+    RegistryCommand, Row,
 };
 use futures::future::LocalBoxFuture;
 use serde_json::{Value, json};
 
-use super::guards::Guards;
 use super::request::AccountRequest;
-use super::{RestrictionsJson, check_change, check_rights, parse_chroot};
+use super::{CallerGuards, FileRightsJson, RestrictionsJson, check_change, check_new, limit_to_caller};
 use crate::configurations::section::{Draft, Section, SectionContext, WantedObject, foreign_row};
 use crate::request::json;
 use crate::resources::{Fields, write_fields};
@@ -69,12 +69,15 @@ impl Section for AccountSection {
             "enabled": account.enabled,
             "publishUnconfirmed": account.publish_unconfirmed,
         }))?;
+        let show = |path: &str| is_inside(path, prefix).then(|| strip_root(prefix, path).to_owned());
+        fields.extend(write_fields(&FileRightsJson::new(&account.file_rights, show))?);
         fields.extend(write_fields(&account.limits)?);
         fields.extend(write_fields(&RestrictionsJson::from(&account.restrictions))?);
         // Without defaults, which a tool that compares the response with its file would take for changes.
         let settings = AccountLogins {
             totp: None,
             identity: None,
+            must_change_password: false,
             ..account.logins.clone()
         };
         fields.extend(write_fields(&super::LoginsJson::from(&settings))?);
@@ -132,12 +135,12 @@ fn draft(context: &SectionContext<'_>, mut object: WantedObject<'_>) -> Result<D
     }
     let mut request: AccountRequest = json::parse("the body", &mut to_json(&object.fields)?)?;
     request.username.get_or_insert_with(|| object.name.to_owned());
-    if let Some(access) = request.access_rights {
-        check_rights(principal, access, request.scopes)?;
+    check_new(principal, &mut request)?;
+    if object.old.is_none() {
+        request.await_invitation()?;
     }
-    request.chroot = parse_chroot(principal, request.chroot)?;
     let mut credentials = Fields::new();
-    let password_hash = match request.take_password()? {
+    let password_hash = match request.take_password(&context.api.registrar.current(), association)? {
         Edit::Set(password) => {
             credentials.insert(PASSWORD.to_owned(), password.into());
             Edit::Set(PENDING_HASH.to_owned())
@@ -145,7 +148,8 @@ fn draft(context: &SectionContext<'_>, mut object: WantedObject<'_>) -> Result<D
         other => other,
     };
     let mut account = request.into_new(password_hash.clone(), &context.exchange.author())?;
-    let guards = Guards::of_caller(&context.api.registrar.current(), principal)?;
+    limit_to_caller(principal, &mut account)?;
+    let guards = CallerGuards::of(&context.api.registrar.current(), principal)?;
     let command = match object.old {
         None => {
             guards.pass_on(&mut account)?;
@@ -153,7 +157,7 @@ fn draft(context: &SectionContext<'_>, mut object: WantedObject<'_>) -> Result<D
         }
         Some(Row::Account(old)) => {
             guards.keep_inherited(old, &mut account);
-            let change = replacement(account, password_hash);
+            let change = replacement(old, account, password_hash);
             check_change((principal, &guards), old, &change)?;
             RegistryCommand::UpdateAccount {
                 association,
@@ -171,17 +175,28 @@ fn draft(context: &SectionContext<'_>, mut object: WantedObject<'_>) -> Result<D
 }
 
 /// Returns the change that gives an account all values of a new one.
-fn replacement(account: NewAccount, password_hash: Edit) -> AccountChange {
+fn replacement(old: &Account, account: NewAccount, password_hash: Edit) -> AccountChange {
+    let email = Some(account.logins.email).filter(|new| *new != old.logins.email);
+    // Otherwise each apply would repeat a duty that the owner has fulfilled.
+    let must_change = account.logins.must_change_password && matches!(password_hash, Edit::Set(_));
+    let rare = [
+        email.map(LoginChange::Email),
+        must_change.then_some(LoginChange::MustChangePassword(true)),
+    ];
     AccountChange {
         username: Some(account.username),
         access: Some(account.access),
         chroot: Some(account.chroot),
         password_hash,
-        logins: vec![
+        logins: [
             LoginChange::Scopes(account.logins.scopes),
             LoginChange::SelfService(account.logins.self_service),
             LoginChange::RequireTotp(account.logins.require_totp),
-        ],
+        ]
+        .into_iter()
+        .chain(rare.into_iter().flatten())
+        .collect(),
+        file_rights: account.file_rights.into(),
         restrictions: account.restrictions.into(),
         rsa_key: account.rsa_key.map_or(Edit::Clear, Edit::Set),
         description: Some(account.description),

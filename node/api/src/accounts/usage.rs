@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use crate::limits::ACCOUNTS_PAGE_COUNT;
 use crate::request::pages::PageRequest;
-use crate::{Api, sees_root};
+use crate::{Api, shown_root};
 
 #[derive(Serialize)]
 struct UsageJson<'a> {
@@ -36,8 +36,8 @@ impl Api {
         );
         let association = registry.association_state(principal.association);
         let accounts = association.into_iter().flat_map(|state| state.accounts());
-        let accounts =
-            accounts.filter(|account| Some(account.id) > after && sees_root(&principal, &account.chroot));
+        let accounts = accounts
+            .filter(|account| Some(account.id) > after && shown_root(&principal, &account.chroot).is_some());
         let items = accounts.map(|account| UsageJson {
             id: account.id,
             username: &account.username,

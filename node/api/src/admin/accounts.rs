@@ -13,9 +13,11 @@ use serde::Serialize;
 
 use super::usage::{LimitsJson, UsageJson};
 use super::{Admin, association_key, find_association};
+use crate::accounts::invitations::invite;
 use crate::accounts::request::{AccountRequest, create};
-use crate::accounts::{ClientOptionsJson, LoginsJson, RestrictionsJson};
+use crate::accounts::{ClientOptionsJson, FileRightsJson, LoginsJson, RestrictionsJson};
 use crate::connection::ConnectionJson;
+use crate::connection::url_for_operator;
 use crate::limits::ACCOUNTS_PAGE_COUNT;
 use crate::request::pages::PageRequest;
 use crate::request::{body, query};
@@ -29,6 +31,10 @@ struct AccountJson<'a> {
     login: String,
     access_rights: Access,
     chroot: &'a str,
+    #[serde(flatten)]
+    file_rights: FileRightsJson,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_login_at: Option<i64>,
     has_password: bool,
     has_key: bool,
     description: &'a str,
@@ -99,8 +105,8 @@ impl Admin {
             .unwrap_or_default()
             .to_lowercase();
         // People paste whole logins.
-        let wanted = text.split('@').next().unwrap_or_default().trim();
         let (registry, mut found) = (self.registrar.current(), Vec::new());
+        let (_, wanted) = registry.parse_login(text.trim());
         let party = Party::Association(AssociationId::NIL);
         let mut slice = Slice::begin(party).await;
         for account in registry.associations().flat_map(|state| state.accounts()) {
@@ -136,6 +142,7 @@ impl Admin {
     pub(super) async fn create_account(&self, exchange: &mut Exchange) -> Result<(), Error> {
         let association = association_key(exchange)?;
         let mut request: AccountRequest = body::read(exchange).await?;
+        request.await_invitation()?;
         let imported = request.password_hash.take().filter(|hash| !hash.is_empty());
         let hashed = request.hash_password(&self.registrar, association).await?;
         let password_hash = match (hashed, imported) {
@@ -171,6 +178,21 @@ impl Admin {
         };
         self.registrar.submit_by(exchange.author(), update).await?;
         self.reply_account(exchange, 200, association, id).await
+    }
+
+    pub(super) async fn invite_to_account(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        let ((association, id), request) = (account_key(exchange)?, body::read(exchange).await?);
+        let account = self.registrar.current().account(association, id).cloned();
+        let account = account.ok_or_else(|| Error::NotFound(format!("the account {id} does not exist")))?;
+        let caller = (exchange.author(), &*url_for_operator(exchange, &self.settings));
+        let invitation = invite(
+            (&self.registrar, &self.engines.webhooks),
+            caller,
+            account,
+            request,
+        )
+        .await?;
+        self.object(exchange, 201, &invitation).await
     }
 
     pub(super) async fn delete_account(&self, exchange: &mut Exchange) -> Result<(), Error> {
@@ -227,6 +249,8 @@ fn describe<'a>(registry: &Registry, account: &'a Account) -> AccountJson<'a> {
         login: registry.login_of(account.association, &account.username),
         access_rights: account.access,
         chroot: &account.chroot,
+        file_rights: FileRightsJson::new(&account.file_rights, |path| Some(path.to_owned())),
+        last_login_at: account.last_login_at,
         has_password: account.password_hash.is_some(),
         has_key: account.rsa_key.is_some(),
         description: &account.description,

@@ -79,6 +79,8 @@ struct UpdateRequest {
     history_days: Edit<u32>,
     #[serde(deserialize_with = "body::number_edit")]
     history_max_bytes: Edit<u64>,
+    #[serde(deserialize_with = "body::number_edit")]
+    min_password_length: Edit<u32>,
     // Read-only fields of responses, so that a client can send a response back.
     id: IgnoredAny,
     association_key: IgnoredAny,
@@ -118,6 +120,7 @@ struct AssociationJson<'a> {
     sharing: bool,
     history_days: u32,
     history_max_bytes: u64,
+    min_password_length: Option<u32>,
     /// ID of the home node.
     home: Option<String>,
     /// Number of running nodes that have every confirmed file.
@@ -260,6 +263,7 @@ impl Admin {
             keep_replaced: request.keep_replaced,
             forbids_sharing: request.sharing.map(|allowed| !allowed),
             history_days: request.history_days,
+            min_password_length: request.min_password_length,
             history_max_bytes: request.history_max_bytes,
         };
         self.registrar
@@ -373,6 +377,7 @@ fn describe<'a>(
         keep_replaced: association.keep_replaced,
         sharing: !association.forbids_sharing,
         history_days: registry.history_limits(association.key).days,
+        min_password_length: association.min_password_length,
         history_max_bytes: registry.history_limits(association.key).max_bytes,
         home: association.home.map(|home| format!("{:016x}", home.node)),
         copies: group.map_or(1, |group| {

@@ -181,7 +181,7 @@ pub(crate) fn operator_of(exchange: &Exchange) -> String {
 }
 
 /// Returns the key of the association in the path of a request.
-fn association_key(exchange: &Exchange) -> Result<AssociationId, Error> {
+pub(crate) fn association_key(exchange: &Exchange) -> Result<AssociationId, Error> {
     let text = exchange.parameter(0);
     text.parse::<AssociationId>()
         .map_err(|_| Error::BadRequest(format!("{text} is no AssociationKey: it is a UUID")))

@@ -84,6 +84,31 @@ fn associations() -> Vec<Route<Admin>> {
         RULES.open(GET, account, Admin::get_account),
         RULES.open("PATCH", account, Admin::update_account),
         RULES.open("DELETE", account, Admin::delete_account),
+        RULES.open(
+            GET,
+            &below("/accounts/{id}/dependents"),
+            Admin::serve_dependents_of_account,
+        ),
+        RULES.open(
+            "POST",
+            &below("/accounts/{id}/dependents/take-over"),
+            Admin::serve_dependents_of_account,
+        ),
+        RULES.open(
+            GET,
+            &below("/users/{access_key}/dependents"),
+            Admin::serve_dependents_of_user,
+        ),
+        RULES.open(
+            "POST",
+            &below("/users/{access_key}/dependents/take-over"),
+            Admin::serve_dependents_of_user,
+        ),
+        RULES.open(
+            "POST",
+            &below("/accounts/{id}/invitation"),
+            Admin::invite_to_account,
+        ),
         RULES.open(GET, &below("/connection"), Admin::describe_connection),
         RULES
             .only(&["match"])

@@ -14,7 +14,7 @@ impl Admin {
         let association = association_key(exchange)?;
         let request: CreateRequest = body::read(exchange).await?;
         let keys = request
-            .create(&self.registrar, association, exchange.author())
+            .create(&self.registrar, association, None, exchange.author())
             .await?;
         let registry = self.registrar.current();
         let created = NewUserJson {
@@ -47,7 +47,7 @@ impl Admin {
     pub(super) async fn update_user(&self, exchange: &mut Exchange) -> Result<(), Error> {
         let association = association_key(exchange)?;
         let request: UpdateRequest = body::read(exchange).await?;
-        let update = request.into_command(association, exchange.parameter(1));
+        let update = request.into_command(association, exchange.parameter(1), None);
         self.registrar.submit_by(exchange.author(), update).await?;
         let registry = self.registrar.current();
         let user = find_user(&registry, association, exchange.parameter(1))?;
@@ -58,7 +58,7 @@ impl Admin {
         let (association, access_key) = (association_key(exchange)?, &exchange.parameter(1).to_owned());
         let secret = self
             .registrar
-            .rotate_secret(association, access_key, exchange.author())
+            .rotate_secret(association, access_key, None, exchange.author())
             .await?;
         let keys = KeysJson {
             association_key: association,

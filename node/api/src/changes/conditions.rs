@@ -1,9 +1,8 @@
 //! Versions that a move, copy or delete requires: the header `If-Match`, and `ifMatch` of an entry.
 
-use filegrid_auth::Scope;
 use filegrid_base::error::Error;
 use filegrid_base::error_code::ErrorCode;
-use filegrid_files::UserFiles;
+use filegrid_files::{Right, UserFiles};
 use filegrid_http::conditional::{Validators, file_etag};
 use filegrid_http::exchange::RequestHead;
 use filegrid_tree::{Condition, Row, TreePath};
@@ -63,7 +62,7 @@ impl ListConditions {
 
     fn refusal(&self, files: &UserFiles, index: usize, path: &TreePath) -> Error {
         // The position of the first failure would tell a user who may only delete which paths exist.
-        if !files.has(Scope::FileList) && !files.has(Scope::FileRead) {
+        if !files.has_right(Right::List, path) && !files.has_right(Right::Download, path) {
             return Error::PreconditionFailed;
         }
         let detail = format!("{} is missing or has another ETag", files.shown(path));

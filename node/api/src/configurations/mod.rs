@@ -203,6 +203,11 @@ fn find(registry: &Registry, principal: &Principal, name: &str) -> Result<Arc<Co
 
 /// Returns the caller with the root of the configuration: a document means the same for all users.
 fn acting_in(caller: &Principal, configuration: Option<&Configuration>) -> Result<Principal, Error> {
+    if caller.view.is_some() {
+        let detail =
+            "an account with Folders or Rights cannot use configurations; create an API user for them";
+        return Err(Error::Forbidden(detail.to_owned()));
+    }
     let mut principal = caller.clone();
     if let Some(configuration) = configuration {
         principal.root = TreePath::parse(&configuration.root).map_err(internal)?;

@@ -33,7 +33,7 @@ impl Api {
                 if row.is_dir() {
                     array.push(&Entry {
                         name: path.rsplit('/').next().unwrap_or_default(),
-                        path: files.shown_text(path),
+                        path,
                         r#type: "directory",
                     });
                 }

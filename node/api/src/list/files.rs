@@ -30,7 +30,7 @@ impl Api {
             Some(Row::File(_)) => return Err(TreeError::NotDirectory(path.to_string()).into()),
             None => None,
         };
-        let mut walk = snapshot.walk(directory, None)?;
+        let mut walk = snapshot.walk(&path, directory, None)?;
         let mut array = JsonArray::start(self, exchange).await?;
         while !walk.is_at_end() {
             walk.step(&mut |name, row| {

@@ -1,5 +1,6 @@
 //! `POST /api/list/tree`: lists everything below a path, from the metadata cluster's copy of the tree.
 
+use std::ops::ControlFlow;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -8,10 +9,11 @@ use filegrid_base::error::Error;
 use filegrid_base::{clock, uring};
 use filegrid_cluster::limits::LIST_AFTER_TIMEOUT_MS;
 use filegrid_cluster::metadata::TreeReader;
+use filegrid_files::UserFiles;
 use filegrid_files::events::EventCursor;
 use filegrid_http::exchange::{BodyLength, Exchange};
 use filegrid_meta::node_api::{ChangeId, TreeEntry, TreePage};
-use filegrid_tree::{RowRef, TreeError, TreePath};
+use filegrid_tree::{Row, RowRef, TreeError, TreePath};
 use serde::{Deserialize, Serialize};
 
 use crate::Api;
@@ -49,9 +51,8 @@ struct Entry<'a> {
 /// Parses a cursor, which is the last path of the previous page.
 ///
 /// It may be longer than the paths of other requests, since data of earlier versions can have longer ones.
-fn parse_cursor(principal: &Principal, text: &str) -> Result<TreePath, Error> {
-    let path = TreePath::parse_walked(text).map_err(|error| Error::BadRequest(error.to_string()))?;
-    Ok(principal.root.join(&path))
+fn parse_walked(text: &str) -> Result<TreePath, Error> {
+    TreePath::parse_walked(text).map_err(|error| Error::BadRequest(error.to_string()))
 }
 
 impl Api {
@@ -61,13 +62,16 @@ impl Api {
         principal: Rc<Principal>,
     ) -> Result<(), Error> {
         let files = exchange.files()?;
+        if principal.view.is_some() {
+            return self.list_view(exchange, &principal, &files).await;
+        }
         let request: Request = body::read(exchange).await?;
         let path = files.parse_path(request.path.as_deref().unwrap_or("/"))?;
         exchange.log().set_paths([&path]);
         let mut left = parse_limit(request.limit)?;
         let mut after = request
             .cursor
-            .map(|cursor| parse_cursor(&principal, &cursor))
+            .map(|cursor| parse_walked(&cursor).map(|cursor| principal.root.join(&cursor)))
             .transpose()?;
         let change = request.change.as_deref().map(parse_change).transpose()?;
         let association = principal.association;
@@ -89,15 +93,7 @@ impl Api {
         if !page.found && path != principal.root {
             return Err(TreeError::NotFound(path.to_string()).into());
         }
-        let is_ndjson = exchange
-            .head()
-            .header("accept")
-            .is_some_and(|accept| accept.windows(20).any(|kind| kind == b"application/x-ndjson"));
-        let kind = if is_ndjson {
-            "application/x-ndjson"
-        } else {
-            "application/json"
-        };
+        let (is_ndjson, kind) = format_of(exchange);
         let lag_ms = tree.lag_ms(&page);
         let mut head = self
             .head(exchange, 200)
@@ -128,7 +124,7 @@ impl Api {
                 if !std::mem::take(&mut is_first) && !is_ndjson {
                     piece.push(b',');
                 }
-                write_json(&mut piece, files.shown_text(entry.path), &entry);
+                write_json(&mut piece, &files.shown_text(entry.path), &entry);
                 if is_ndjson {
                     piece.push(b'\n');
                 }
@@ -151,6 +147,83 @@ impl Api {
         exchange.write(&piece).await?;
         exchange.finish().await
     }
+
+    /// Lists the tree of an account with a view. Only the gate of the home node can walk a view.
+    async fn list_view(
+        &self,
+        exchange: &mut Exchange,
+        principal: &Principal,
+        files: &UserFiles,
+    ) -> Result<(), Error> {
+        if let Some(node) = self.remote_home(exchange, principal).await? {
+            return Box::pin(self.relay(exchange, node)).await;
+        }
+        let request: Request = body::read(exchange).await?;
+        let path = files.parse_path(request.path.as_deref().unwrap_or("/"))?;
+        exchange.log().set_paths([&path]);
+        let mut left = parse_limit(request.limit)?;
+        let after = request.cursor.as_deref().map(parse_walked).transpose()?;
+        // The home node has every change that a client can know.
+        request.change.as_deref().map(parse_change).transpose()?;
+        let (is_ndjson, kind) = format_of(exchange);
+        let mut head = self
+            .head(exchange, 200)
+            .field("Content-Type", kind)
+            .field("Filegrid-Lag-Ms", "0");
+        if after.is_none()
+            && principal.scopes.has(Scope::EventRead)
+            && let Ok(last) = files.store_events().await
+        {
+            head = head.field("Filegrid-Cursor", &EventCursor::after(last).to_string());
+        }
+        let snapshot = files.snapshot();
+        let own = snapshot.row(&path)?.filter(|_| after.is_none());
+        if let Some(Row::File(_)) = own {
+            files.file_with_checksums(&path)?;
+        }
+        let mut walk = snapshot
+            .walk_below(&path)?
+            .after(after.unwrap_or_else(|| files.shown(&path)));
+        exchange.start(head, BodyLength::Chunked).await?;
+        let (mut piece, mut is_first) = (if is_ndjson { Vec::new() } else { vec![b'['] }, true);
+        let mut add = |piece: &mut Vec<u8>, path: &str, row: &RowRef<'_>| {
+            piece.extend((!std::mem::take(&mut is_first) && !is_ndjson).then_some(b','));
+            write_entry(piece, path, row);
+            piece.extend(is_ndjson.then_some(b'\n'));
+        };
+        if let Some(row) = own {
+            add(
+                &mut piece,
+                &files.shown_text(path.as_str()),
+                &RowRef::new(&row.encode())?,
+            );
+            left -= 1;
+        }
+        while left > 0 && !walk.is_at_end() {
+            walk.step(&mut |path, row| {
+                add(&mut piece, path, &row);
+                left -= 1;
+                if left == 0 {
+                    ControlFlow::Break(())
+                } else {
+                    ControlFlow::Continue(())
+                }
+            })
+            .await?;
+            exchange.write(&std::mem::take(&mut piece)).await?;
+        }
+        piece.extend((!is_ndjson).then_some(b']'));
+        exchange.write(&piece).await?;
+        exchange.finish().await
+    }
+}
+
+/// Returns true if the client wants one line for each entry, and the type of the response.
+fn format_of(exchange: &Exchange) -> (bool, &'static str) {
+    const NDJSON: &str = "application/x-ndjson";
+    let accept = exchange.head().header("accept").unwrap_or_default();
+    let is_ndjson = accept.windows(NDJSON.len()).any(|kind| kind == NDJSON.as_bytes());
+    (is_ndjson, if is_ndjson { NDJSON } else { "application/json" })
 }
 
 /// Returns the first page of a list once it contains the change of an event.

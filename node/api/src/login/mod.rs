@@ -1,5 +1,6 @@
 //! Logins: tokens for programs, and sessions for browsers.
 
+pub(crate) mod people;
 pub(crate) mod session;
 mod sign_on;
 mod tokens;

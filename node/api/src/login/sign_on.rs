@@ -4,10 +4,7 @@
 
 use std::sync::Arc;
 
-use filegrid_auth::{
-    ConsoleUser, LoginMethod, LoginName, PersonRights, Scope, SecretBox, SignedOnPerson, console_token,
-    stopped_reason,
-};
+use filegrid_auth::{ConsoleUser, LoginMethod, LoginName, SecretBox, console_token};
 use filegrid_base::access_log::report_error;
 use filegrid_base::error::Error;
 use filegrid_base::page::Page;
@@ -22,6 +19,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
 use uuid::Uuid;
 
+use super::people::People;
 use super::session::{cookie_value, set_session};
 use crate::admin::Admin;
 use crate::request::query;
@@ -66,6 +64,18 @@ impl Api {
         redirect(exchange, result.map(|()| "/#sso".to_owned())).await
     }
 
+    /// Sends a browser to the provider's logout, whose session would otherwise log the person in again.
+    pub(crate) async fn sign_off(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        let url = async {
+            self.engines
+                .providers
+                .logout_url(&*self.provider(exchange)?)
+                .await
+        }
+        .await;
+        redirect(exchange, url).await
+    }
+
     async fn sign_on(&self, exchange: &mut Exchange) -> Result<(), Error> {
         let provider = self.provider(exchange)?;
         let person = finish(&self.engines.providers, &self.secrets, &provider, exchange).await?;
@@ -76,30 +86,11 @@ impl Api {
             ));
         }
         let (resource, settings) = (&*provider.resource, &provider.settings);
-        let signed_on = SignedOnPerson {
-            provider: resource,
-            issuer: &settings.issuer,
-            subject: &person.subject,
-            name: &person.name,
-            address: exchange.client().ip(),
-            refusal: person.refusal(),
-        };
-        let rule = settings.rule_for(&person.groups);
-        let rights_of = |name: &str| {
-            let Some((rule, access)) = rule.and_then(|rule| Some((rule, rule.access_rights?))) else {
-                return Ok(None);
-            };
-            let root =
-                TreePath::from_walk(&resource.root).join(&rule.root_for(name).map_err(Error::Unauthorized)?);
-            let (chroot, scopes) = (root.to_string(), rule.scopes.unwrap_or_default());
-            Ok(Some(PersonRights {
-                access,
-                chroot,
-                is_personal: rule.has_personal_root(),
-                scopes,
-            }))
-        };
-        let account = self.registrar.sign_on(&signed_on, rights_of).await;
+        let client = exchange.client().ip();
+        let account = People::new(&self.registrar, resource, settings)
+            .sign_on(&person, client)
+            .await;
+        let account = account.and_then(|id| self.login.confirmed_person(resource.association, id, client));
         let name = account
             .as_ref()
             .map_or(&person.name, |account| &account.username)
@@ -126,19 +117,11 @@ impl Api {
         );
         let found = id.and_then(|id| registry.public_resource(ResourceKind::Provider, id));
         let found = found.filter(|provider| !provider.association.is_nil());
-        let provider = connection_to(
+        connection_to(
             usable(found)?,
             &self.secrets,
             self.settings.external_url.as_deref(),
-        )?;
-        let scopes: Vec<Scope> = provider.settings.needed_scopes().iter().collect();
-        if stopped_reason(&registry, &(&*provider.resource).into(), &scopes).is_some() {
-            // The reason names the creator, and anybody can ask.
-            return Err(Error::Forbidden(
-                "the creator of the provider has lost its rights; ask your administrator".to_owned(),
-            ));
-        }
-        Ok(provider)
+        )
     }
 }
 

@@ -7,7 +7,7 @@ use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::page::Page;
 use filegrid_common::credentials::{hash_key, random_text};
-use filegrid_common::registry::{AppPassword, LoginChange};
+use filegrid_common::registry::{Account, AccountChange, AppPassword, LoginChange};
 use filegrid_http::exchange::Exchange;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -29,11 +29,13 @@ struct CreateRequest {
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct PasswordJson<'a> {
+pub(crate) struct PasswordJson<'a> {
     id: Uuid,
     name: &'a str,
     created_at: i64,
     expires_at: Option<i64>,
+    /// Time of a recent login with it.
+    last_used_at: Option<i64>,
     /// Only in the response that creates it.
     #[serde(skip_serializing_if = "Option::is_none")]
     password: Option<&'a str>,
@@ -46,12 +48,7 @@ impl Api {
         principal: Rc<Principal>,
     ) -> Result<(), Error> {
         let account = self.own_account(&principal, Subject::Credentials)?;
-        let items = account
-            .logins
-            .app_passwords
-            .iter()
-            .map(|known| describe(known, None));
-        self.json_of(exchange, &Page::whole(items.collect())).await
+        self.json_of(exchange, &page_of(&account)).await
     }
 
     pub(super) async fn create_app_password(
@@ -79,6 +76,7 @@ impl Api {
             hash: hash_key(&password),
             created_at: now_ms,
             expires_at,
+            last_used_at: None,
         };
         let change = LoginChange::AddPassword(stored.clone());
         self.change_own_account(exchange, &principal, change.into())
@@ -92,12 +90,23 @@ impl Api {
         principal: Rc<Principal>,
     ) -> Result<(), Error> {
         self.changeable_account(exchange, &principal, Subject::Credentials)?;
-        let id = Uuid::try_parse(exchange.parameter(0));
-        let id = id.map_err(|_| Error::NotFound("the app password does not exist".to_owned()))?;
-        self.change_own_account(exchange, &principal, LoginChange::RemovePassword(id).into())
-            .await?;
+        let change = removal(exchange.parameter(0))?;
+        self.change_own_account(exchange, &principal, change).await?;
         self.no_content(exchange).await
     }
+}
+
+/// Returns the list of an account's app passwords.
+pub(crate) fn page_of(account: &Account) -> Page<PasswordJson<'_>> {
+    let passwords = account.logins.app_passwords.iter();
+    Page::whole(passwords.map(|known| describe(known, None)).collect())
+}
+
+/// Returns the change that removes the app password with the ID in a URL.
+pub(crate) fn removal(id: &str) -> Result<AccountChange, Error> {
+    let id =
+        Uuid::try_parse(id).map_err(|_| Error::NotFound("the app password does not exist".to_owned()))?;
+    Ok(LoginChange::RemovePassword(id).into())
 }
 
 fn describe<'a>(stored: &'a AppPassword, password: Option<&'a str>) -> PasswordJson<'a> {
@@ -106,6 +115,7 @@ fn describe<'a>(stored: &'a AppPassword, password: Option<&'a str>) -> PasswordJ
         name: &stored.name,
         created_at: stored.created_at,
         expires_at: stored.expires_at,
+        last_used_at: stored.last_used_at,
         password,
     }
 }

@@ -1,6 +1,6 @@
 //! `/me`: the caller's own account, and the changes that its owner may make.
 
-mod app_passwords;
+pub(crate) mod app_passwords;
 mod totp;
 
 use std::rc::Rc;
@@ -17,9 +17,10 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::Api;
-use crate::accounts::request::{check_password, edit_of_keys};
+use crate::accounts::FileRightsJson;
+use crate::accounts::invitations::own_password_length;
+use crate::accounts::request::{check_length, check_password, edit_of_keys};
 use crate::connection::ConnectionJson;
-use crate::limits::OWN_PASSWORD_MIN_COUNT;
 use crate::login::{require_tls, session};
 use crate::request::body;
 use crate::resources::BrandSettings;
@@ -37,6 +38,11 @@ struct MeJson<'a> {
     association_key: AssociationId,
     scopes: Scopes,
     access_rights: Option<Access>,
+    /// Rights on the root, and the folders without their paths; only for an account that has them.
+    #[serde(flatten)]
+    file_rights: Option<FileRightsJson>,
+    must_change_password: bool,
+    min_password_length: usize,
     /// 0 if a deletion is final.
     bin_days: u32,
     brand: BrandSettings,
@@ -66,6 +72,8 @@ struct UpdateRequest {
 /// Part of an account that its owner changes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Subject {
+    Password,
+    /// Keys and app passwords.
     Credentials,
     SecondFactor,
 }
@@ -104,6 +112,9 @@ impl Api {
             association_key: association,
             scopes: principal.scopes,
             access_rights: account.map(|account| account.access),
+            file_rights: account.map(|account| FileRightsJson::for_owner(&account.file_rights)),
+            must_change_password: logins.must_change_password,
+            min_password_length: own_password_length(&registry, association),
             bin_days: self.registrar.registry().user_limits(association, None).bin.days,
             brand: BrandSettings::of(&registry, association),
             connection: ConnectionJson::at(self.base_url(exchange)?, &self.settings),
@@ -121,17 +132,27 @@ impl Api {
 
     async fn update_me(&self, exchange: &mut Exchange, principal: Rc<Principal>) -> Result<(), Error> {
         let request: UpdateRequest = body::read(exchange).await?;
-        let account = self.changeable_account(exchange, &principal, Subject::Credentials)?;
+        let subject = if request.rsa_key.is_some() {
+            Subject::Credentials
+        } else {
+            Subject::Password
+        };
+        let account = self.changeable_account(exchange, &principal, subject)?;
         let mut change = AccountChange {
             rsa_key: with_authorities(&account, edit_of_keys(request.rsa_key)?)?,
             ..AccountChange::default()
         };
         if let Some(password) = request.password {
             check_password(&password)?;
-            if password.chars().count() < OWN_PASSWORD_MIN_COUNT {
-                return Err(Error::BadRequest(format!(
-                    "password: shorter than {OWN_PASSWORD_MIN_COUNT} characters"
-                )));
+            check_length(
+                "password",
+                &password,
+                own_password_length(&self.registrar.current(), account.association),
+            )?;
+            if account.logins.must_change_password && request.current_password.as_ref() == Some(&password) {
+                return Err(Error::BadRequest(
+                    "password: choose another one than the present one".to_owned(),
+                ));
             }
             let (current, client) = (
                 request.current_password.unwrap_or_default(),
@@ -155,7 +176,13 @@ impl Api {
             account.ok_or_else(|| refused("this needs the login of an account, not of an API user"))?;
         let logins = &account.logins;
         match subject {
-            Subject::Credentials if logins.must_enrol() => Err(refused("set up a second factor first")),
+            Subject::Password | Subject::Credentials if logins.must_enrol() => {
+                Err(refused("set up a second factor first"))
+            }
+            Subject::Password if logins.must_change_password => Ok(Arc::clone(account)),
+            Subject::Credentials if logins.must_change_password => {
+                Err(refused("choose a new password first"))
+            }
             Subject::SecondFactor if logins.identity.is_some() => {
                 Err(refused("the provider of the account checks its second factor"))
             }

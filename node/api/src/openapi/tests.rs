@@ -26,7 +26,7 @@ fn parsed_for_operators() -> Value {
 /// Follows a reference inside the document.
 fn resolve<'d>(root: &'d Value, value: &'d Value) -> &'d Value {
     match value["$ref"].as_str() {
-        Some(reference) => root.pointer(reference.strip_prefix('#').unwrap()).unwrap(),
+        Some(reference) => root.pointer(&reference[1..]).expect(reference),
         None => value,
     }
 }

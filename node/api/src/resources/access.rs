@@ -20,6 +20,7 @@ use super::json::{
 };
 use super::kind::{ResourceSettings, SettingsContext};
 use super::room::check_room;
+use crate::dependents::stays_with_association;
 use crate::request::body;
 use crate::response::to_json;
 use crate::{internal, require_all, root_prefix, sees_root, strip_root};
@@ -67,6 +68,22 @@ impl<'a> ResourceAccess<'a> {
             .map_or(Ok(()), |user| user.require_grantable(settings.granted_scopes()))
     }
 
+    /// Works like [`Self::require_for`] for new settings. An account's own share link checks its paths.
+    fn require_for_new<S: ResourceSettings>(&self, resource: &Resource, settings: &S) -> Result<(), Error> {
+        let Some(user) = self.principal else {
+            return Ok(());
+        };
+        if resource.account.is_some() && self.is_creator(resource) {
+            settings
+                .scopes()
+                .iter()
+                .try_for_each(|scope| user.require_somewhere(*scope))?;
+        } else {
+            self.require_for(settings)?;
+        }
+        settings.check_caller(&self.registrar.current(), user, resource)
+    }
+
     fn require(&self, scopes: &[Scope]) -> Result<(), Error> {
         self.principal.map_or(Ok(()), |user| require_all(user, scopes))
     }
@@ -82,6 +99,12 @@ impl<'a> ResourceAccess<'a> {
                     && resource.account != user.account =>
             {
                 false
+            }
+            // The link to a shared directory has a root above that of its account.
+            Some(user)
+                if user.view.is_some() && resource.account.is_some() && resource.account == user.account =>
+            {
+                true
             }
             Some(user) => sees_root(user, &resource.root),
         };
@@ -244,7 +267,10 @@ impl<'a> ResourceAccess<'a> {
         is_enabled: bool,
         is_redirect: bool,
     ) -> Result<(), Error> {
-        if !self.is_creator(old) && self.takes_over::<S>(old, new, is_enabled, is_redirect)? {
+        let stays = self
+            .principal
+            .is_some_and(|user| stays_with_association(&self.registrar.current(), user, &old.created_by));
+        if !self.is_creator(old) && !stays && self.takes_over::<S>(old, new, is_enabled, is_redirect)? {
             let (created_by, account) = self.creator::<S>();
             if old.account != account {
                 let name = S::KIND.name();
@@ -350,7 +376,12 @@ impl<'a> ResourceAccess<'a> {
             settings,
             enabled: resource.enabled,
             disabled_reason: reason.cloned(),
-            root: strip_root(&prefix, &resource.root).to_owned(),
+            root: if is_inside(&resource.root, &prefix) {
+                strip_root(&prefix, &resource.root)
+            } else {
+                "/"
+            }
+            .to_owned(),
             created_at: resource.created_at,
             created_by: created_by.to_owned(),
             managed_by: manager.map(str::to_owned),
@@ -373,11 +404,14 @@ impl<'a> ResourceAccess<'a> {
     pub(super) fn change<S: ResourceSettings>(
         &self,
         resource: &mut Resource,
-        request: ResourceRequest,
+        mut request: ResourceRequest,
     ) -> Result<Fields, Error> {
+        if let Some(user) = self.principal {
+            S::resolve_paths(user, resource, &mut request)?;
+        }
         let mut settings: S = change_settings(&resource.settings, request.settings)?;
         settings.complete(clock::now_ms());
-        self.require_for(&settings)?;
+        self.require_for_new(resource, &settings)?;
         if !resource.sealed.is_empty() && !settings.may_keep_credentials(&settings_of(resource)?) {
             resource.sealed.clear();
             // Mirrors that use the target send their files to the new address.
@@ -462,7 +496,7 @@ impl<'a> ResourceAccess<'a> {
     }
 }
 
-fn needed_scopes<S: ResourceSettings>(settings: &S) -> Vec<Scope> {
+pub(super) fn needed_scopes<S: ResourceSettings>(settings: &S) -> Vec<Scope> {
     settings
         .scopes()
         .iter()

@@ -43,7 +43,7 @@ pub(super) fn has_pages<S: ResourceSettings>() -> bool {
 
 impl Api {
     /// Returns the resources that an API user may see and change.
-    pub(super) fn resources<'a>(&'a self, principal: &'a Principal) -> ResourceAccess<'a> {
+    pub(crate) fn resources<'a>(&'a self, principal: &'a Principal) -> ResourceAccess<'a> {
         let mut resources = ResourceAccess::of_user(&self.registrar, principal);
         resources.steps = Some(&self.engines.lifecycle.context.steps);
         resources
@@ -128,6 +128,8 @@ async fn update<S: ResourceSettings>(
         .submit_update(exchange.author(), &old, new.clone())
         .await?;
     S::note_saved(&files, &new, &fields).await?;
+    let revision = old.revision + 1;
+    S::note_changed(&api.registrar, &Resource { revision, ..new }).await?;
     get::<S>(api, exchange, principal).await
 }
 

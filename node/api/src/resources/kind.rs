@@ -89,6 +89,23 @@ pub(crate) trait ResourceSettings: Serialize + DeserializeOwned + 'static {
         Ok(())
     }
 
+    /// Makes the paths of a request relative to the root of the resource. A new one may change its root.
+    fn resolve_paths(_caller: &Principal, _: &mut Resource, _: &mut ResourceRequest) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// Refuses new settings that give more than the caller has, in a way that scopes cannot express.
+    ///
+    /// `old` still has the former settings, or none.
+    fn check_caller(&self, _: &Registry, _caller: &Principal, _old: &Resource) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// Changes what follows from the settings, after an API user has changed them.
+    async fn note_changed(_: &RegistryWriter, _stored: &Resource) -> Result<(), Error> {
+        Ok(())
+    }
+
     /// Sets the fields that the server chooses if the client does not.
     ///
     /// `now_ms` is the time in Unix milliseconds.

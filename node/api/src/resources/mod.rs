@@ -27,7 +27,8 @@ mod targets;
 mod tests;
 
 use filegrid_auth::Scope;
-use filegrid_common::registry::ResourceKind;
+use filegrid_base::error::Error;
+use filegrid_common::registry::{Resource, ResourceKind};
 use filegrid_files::ShareSettings;
 use filegrid_lifecycle::expectations::ExpectationSettings;
 use filegrid_lifecycle::flows::FlowSettings;
@@ -66,6 +67,7 @@ struct KindRoutes {
     operator: fn(RouteRules) -> Vec<Route<Admin>>,
     section: fn() -> Option<Box<dyn Section>>,
     outline: fn() -> KindOutline,
+    needed_scopes: fn(&Resource) -> Result<Vec<Scope>, Error>,
 }
 
 /// Facts of a kind from which OpenAPI describes its standard operations.
@@ -84,6 +86,7 @@ impl KindRoutes {
             client: client::routes::<S>,
             operator: operator::routes::<S>,
             section: section::of::<S>,
+            needed_scopes: |resource| Ok(access::needed_scopes(&settings_of::<S>(resource)?)),
             outline: || KindOutline {
                 kind: S::KIND,
                 path: S::PATH,
@@ -103,6 +106,16 @@ pub(crate) fn client_routes() -> Vec<Route<Api>> {
 /// Returns the sections of all kinds that configurations can have.
 pub(crate) fn resource_sections() -> impl Iterator<Item = Box<dyn Section>> {
     KINDS.iter().filter_map(|kind| (kind.section)())
+}
+
+/// Returns the scopes that the owner of a resource needs.
+///
+/// # Errors
+///
+/// [`Error::Internal`] if its settings cannot be read.
+pub(crate) fn needed_scopes(resource: &Resource) -> Result<Vec<Scope>, Error> {
+    let kind = KINDS.iter().find(|kind| (kind.outline)().kind == resource.kind);
+    kind.map_or(Ok(Vec::new()), |kind| (kind.needed_scopes)(resource))
 }
 
 /// Returns the outlines of all kinds.

@@ -3,9 +3,9 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use filegrid_auth::{Principal, Scope, Scopes, SecretBox, resource_context};
+use filegrid_auth::{Principal, RegistryWriter, Scope, Scopes, SecretBox, resource_context};
 use filegrid_base::error::Error;
-use filegrid_common::registry::{Resource, ResourceKind};
+use filegrid_common::registry::{Registry, Resource, ResourceKind};
 use filegrid_http::exchange::Exchange;
 use filegrid_oidc::{ProviderConnection, ProviderCredentials, ProviderSettings};
 use serde_json::json;
@@ -13,7 +13,9 @@ use serde_json::json;
 use super::json::{Fields, ResourceRequest, parse_stored, settings_of, write_fields};
 use super::kind::{OperatorRole, ResourceSettings, SettingsContext};
 use crate::Api;
+use crate::accounts::CallerGuards;
 use crate::admin::Admin;
+use crate::login::people::{People, apply_provider_rules};
 use crate::router::{Route, RouteRules};
 
 impl ResourceSettings for ProviderSettings {
@@ -26,7 +28,10 @@ impl ResourceSettings for ProviderSettings {
     const NAME_FIELD: Option<&'static str> = Some("name");
 
     fn actions(rules: RouteRules) -> Vec<Route<Api>> {
-        vec![rules.user("POST", "/providers/{id}/test", test)]
+        vec![
+            rules.user("POST", "/providers/{id}/test", test),
+            rules.user("POST", "/providers/{id}/keep-accounts", keep_accounts),
+        ]
     }
 
     fn operator_actions(rules: RouteRules) -> Vec<Route<Admin>> {
@@ -35,7 +40,7 @@ impl ResourceSettings for ProviderSettings {
 
     /// Ignores the fields of responses.
     async fn prepare(
-        _: &filegrid_auth::RegistryWriter,
+        _: &RegistryWriter,
         _: filegrid_tree::AssociationId,
         request: &mut ResourceRequest,
     ) -> Result<(), Error> {
@@ -47,6 +52,21 @@ impl ResourceSettings for ProviderSettings {
 
     fn granted_scopes(&self) -> Scopes {
         self.needed_scopes()
+    }
+
+    /// Refuses a way to a manager without the guards of the caller, who could run a provider of its own.
+    fn check_caller(&self, registry: &Registry, caller: &Principal, old: &Resource) -> Result<(), Error> {
+        let (old, guards) = (settings_of::<Self>(old).ok(), CallerGuards::of(registry, caller)?);
+        let mut rules = self.new_managing_rules(old.as_ref());
+        rules.try_for_each(|rule| guards.check_rule(rule.limits()))
+    }
+
+    async fn note_changed(registrar: &RegistryWriter, provider: &Resource) -> Result<(), Error> {
+        match apply_provider_rules(registrar, provider).await {
+            // The home node applies them too, and repeats that until it succeeds.
+            Err(Error::Conflict(_)) => Ok(()),
+            applied => applied,
+        }
     }
 
     fn may_keep_credentials(&self, old: &Self) -> bool {
@@ -115,6 +135,19 @@ async fn test(api: &Api, exchange: &mut Exchange, principal: Rc<Principal>) -> R
     let provider = connection_to(provider, &api.secrets, api.settings.external_url.as_deref())?;
     let result = api.engines.providers.test(&provider).await;
     api.json_of(exchange, &result).await
+}
+
+/// Confirms that the present issuer has the people of the former one, with the same subjects.
+async fn keep_accounts(api: &Api, exchange: &mut Exchange, principal: Rc<Principal>) -> Result<(), Error> {
+    let provider = api
+        .resources(&principal)
+        .find_own::<ProviderSettings>(exchange.parameter(0))?;
+    let settings: ProviderSettings = settings_of(&provider)?;
+    principal.require_grantable(settings.needed_scopes())?;
+    let count = People::new(&api.registrar, &provider, &settings)
+        .keep_accounts(exchange.author())
+        .await?;
+    api.json_of(exchange, &json!({ "accounts": count })).await
 }
 
 async fn test_for_operator(admin: &Admin, exchange: &mut Exchange) -> Result<(), Error> {

@@ -143,7 +143,7 @@ impl World {
         let scopes = Scopes::parse(scopes).unwrap();
         let created = self
             .registrar
-            .create_user(self.association, scopes, root, "", None, author());
+            .create_user(self.association, scopes, root, "", (None, None), author());
         let keys = block_on(created).unwrap();
         let credentials = Credentials {
             association: keys.association.to_string(),

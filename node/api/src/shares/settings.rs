@@ -3,10 +3,10 @@
 use filegrid_auth::limits::PASSWORD_MAX_BYTES;
 use filegrid_auth::{Principal, RegistryWriter, Scope};
 use filegrid_base::error::Error;
-use filegrid_common::registry::{Resource, ResourceKind};
+use filegrid_common::registry::{Registry, Resource, ResourceKind, Scopes};
 use filegrid_files::{ShareSettings, ShareStatus, UserFiles};
 use filegrid_http::exchange::Exchange;
-use filegrid_tree::AssociationId;
+use filegrid_tree::{AssociationId, TreePath};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -101,6 +101,60 @@ impl ResourceSettings for ShareSettings {
         Ok(())
     }
 
+    /// Stores tree paths for an account with folders, so that a link ends when its folder is redirected.
+    fn resolve_paths(
+        caller: &Principal,
+        share: &mut Resource,
+        request: &mut ResourceRequest,
+    ) -> Result<(), Error> {
+        let has_folders = caller.view.as_ref().is_some_and(|view| view.has_folders());
+        let Some(Value::Array(texts)) = request.settings.get_mut("paths").filter(|_| has_folders) else {
+            return Ok(());
+        };
+        let refused = |detail: &str| Error::BadRequest(format!("paths: {detail}"));
+        let paths = texts.iter().map(|text| {
+            let named = TreePath::parse(text.as_str().ok_or_else(|| refused("expected texts"))?);
+            let named = named.map_err(|error| refused(&error.to_string()))?;
+            caller
+                .locate(&named)
+                .ok_or_else(|| refused("there is no such file"))
+        });
+        let (paths, mut root) = (
+            paths.collect::<Result<Vec<_>, _>>()?,
+            TreePath::from_walk(&share.root),
+        );
+        let is_new = share.settings == "{}";
+        // A root is no entry, and a link to it would not end with its deletion.
+        let is_below = |root: &TreePath, path: &TreePath| {
+            path.starts_with(root) && (path != root || *path == caller.root)
+        };
+        while is_new && !root.is_root() && !paths.iter().all(|path| is_below(&root, path)) {
+            root = root.parent().unwrap_or_default();
+        }
+        let below = paths
+            .iter()
+            .map(|path| Some(path.strip_prefix(&root)?.to_string().into()));
+        *texts = below
+            .collect::<Option<_>>()
+            .ok_or_else(|| refused("a path is in another folder; create a new link for it"))?;
+        share.root = root.to_string();
+        Ok(())
+    }
+
+    fn check_caller(&self, _: &Registry, caller: &Principal, share: &Resource) -> Result<(), Error> {
+        let (root, scopes) = (TreePath::from_walk(&share.root), Scopes::of(self.scopes()));
+        let mut paths = self
+            .paths
+            .iter()
+            .map(|text| root.join(&TreePath::from_walk(text)));
+        if caller.view.is_some() && !paths.all(|path| caller.may_delegate(&path, scopes)) {
+            return Err(Error::Forbidden(
+                "paths: this account lacks a right there that the link would give".to_owned(),
+            ));
+        }
+        Ok(())
+    }
+
     fn complete(&mut self, now_ms: i64) {
         self.set_defaults(now_ms);
     }
@@ -140,7 +194,12 @@ impl ResourceSettings for ShareSettings {
     ) -> Result<Fields, Error> {
         let settings: Self = settings_of(share)?;
         // Whoever sees the URL can use it.
-        let may_use = settings.scopes().iter().all(|scope| principal.scopes.has(*scope));
+        let is_own = share.account.is_some() && share.account == principal.account;
+        let has = |scope: &Scope| {
+            (is_own && principal.scopes.has(*scope)) || principal.require_below(&share.root, *scope).is_ok()
+        };
+        let may_use = settings.scopes().iter().all(has)
+            && (is_own || reaches_folders(&api.registrar.current(), principal, share, settings.scopes()));
         let url = may_use.then(|| api.share_url(&api.base_url(exchange)?, share));
         let url = url.transpose()?;
         let (paths, status) = exchange.files()?.describe_share(share)?;
@@ -151,4 +210,20 @@ impl ResourceSettings for ShareSettings {
             status,
         })
     }
+}
+
+/// Returns true if a caller has some scopes on all shared directories of the account that owns a link.
+///
+/// A link to a directory also serves the folders below it, whose paths can lie outside the root of the link.
+fn reaches_folders(registry: &Registry, caller: &Principal, share: &Resource, scopes: &[Scope]) -> bool {
+    let account = share
+        .account
+        .and_then(|id| registry.account(share.association, id));
+    let folders = account.iter().flat_map(|account| &account.file_rights.folders);
+    folders.filter_map(|folder| folder.path.as_deref()).all(|path| {
+        crate::shown_root(caller, path).is_some()
+            && scopes
+                .iter()
+                .all(|scope| caller.require_below(path, *scope).is_ok())
+    })
 }

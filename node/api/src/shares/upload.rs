@@ -27,12 +27,11 @@ impl Api {
             return self.create_linked_upload(exchange, None).await;
         }
         let new_file = |path: &TreePath, content| -> Result<NewFile, Error> {
+            let path = files.path(path)?;
             Ok(NewFile {
-                path: files.path(path)?,
+                base: Precondition::numbered_below(directory, &path),
+                path,
                 content,
-                base: Precondition::Numbered {
-                    fixed: directory.depth(),
-                },
                 mtime: None,
             })
         };

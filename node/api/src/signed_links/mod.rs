@@ -7,10 +7,10 @@ mod upload;
 
 use std::rc::Rc;
 
-use filegrid_auth::{LinkId, LinkMethod, Principal, SignedLink, missing_link};
+use filegrid_auth::{LinkId, LinkMethod, Principal, Scope, Scopes, SignedLink, missing_link};
 use filegrid_base::clock;
 use filegrid_base::error::Error;
-use filegrid_files::{UserFiles, link_scope};
+use filegrid_files::{Right, UserFiles, link_scope};
 use filegrid_http::exchange::{Caller, Exchange};
 use filegrid_http::relay;
 use filegrid_tree::{Protocol, TreePath};
@@ -57,6 +57,14 @@ impl Api {
         let files = exchange.files()?;
         files.require(link_scope(request.method))?;
         let mut link = new_link(request, &files, &principal.access_key, clock::now_ms())?;
+        for path in link.paths.iter().map(|path| TreePath::from_walk(path)) {
+            match link.method {
+                LinkMethod::Upload => files.require_right(Right::Upload, &path)?,
+                // A directory may have the right in a folder below it.
+                LinkMethod::Zip if principal.may_delegate(&path, Scopes::of(&[Scope::FileRead])) => {}
+                LinkMethod::Download | LinkMethod::Zip => files.require_right(Right::Download, &path)?,
+            }
+        }
         exchange.log().path = link.paths.first().cloned().unwrap_or_default();
         exchange.log().more = link.paths.len().saturating_sub(1);
         let id = LinkId {

@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
+use std::borrow::Cow;
+
 use filegrid_auth::{RegistryWriter, UserKeys};
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_common::registry::{
-    ApiUser, Author, FIRST_OPERATOR, Registry, RegistryCommand, Scopes, UserChange,
+    ApiUser, Author, FIRST_OPERATOR, Guards, Registry, RegistryCommand, Scopes, UserChange,
 };
 use filegrid_tree::AssociationId;
 use serde::de::IgnoredAny;
@@ -49,6 +51,7 @@ pub(crate) struct UpdateRequest {
     access_key: IgnoredAny,
     created_at: IgnoredAny,
     created_by: IgnoredAny,
+    guards: IgnoredAny,
     rslt: IgnoredAny,
 }
 
@@ -59,7 +62,7 @@ pub(crate) struct UserJson<'a> {
     pub(crate) id: &'a str,
     access_key: &'a str,
     scopes: Scopes,
-    pub(crate) root: &'a str,
+    pub(crate) root: Cow<'a, str>,
     description: &'a str,
     enabled: bool,
     /// Time in Unix milliseconds; `None` if the user never expires.
@@ -68,6 +71,9 @@ pub(crate) struct UserJson<'a> {
     created_at: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) created_by: Option<&'a str>,
+    /// Fields in which it passes a guard on to the managers that it sets up.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    guards: Vec<&'static str>,
 }
 
 /// New API user with its keys. No other response has the secret.
@@ -95,6 +101,7 @@ impl CreateRequest {
         &self,
         registrar: &RegistryWriter,
         association: AssociationId,
+        guards: Option<Box<Guards>>,
         author: Author,
     ) -> Result<UserKeys, Error> {
         if self
@@ -111,7 +118,7 @@ impl CreateRequest {
                 self.scopes,
                 root,
                 description,
-                self.expires_at,
+                (self.expires_at, guards),
                 author,
             )
             .await
@@ -119,12 +126,18 @@ impl CreateRequest {
 }
 
 impl UpdateRequest {
-    pub(crate) fn into_command(self, association: AssociationId, access_key: &str) -> RegistryCommand {
+    pub(crate) fn into_command(
+        self,
+        association: AssociationId,
+        access_key: &str,
+        guards: Option<Box<Guards>>,
+    ) -> RegistryCommand {
         RegistryCommand::UpdateUser {
             association,
             access_key: access_key.to_owned(),
             change: UserChange {
                 secret_hash: None,
+                guards,
                 scopes: self.scopes,
                 root: self.root,
                 description: self.description,
@@ -149,11 +162,16 @@ pub(crate) fn describe(user: &ApiUser) -> UserJson<'_> {
         id: &user.access_key,
         access_key: &user.access_key,
         scopes: user.scopes,
-        root: &user.root,
+        root: user.root.as_str().into(),
         description: &user.description,
         enabled: user.enabled,
         expires_at: user.expires_at,
         created_at: user.created_at,
         created_by: Some(user.created_by.as_deref().unwrap_or(FIRST_OPERATOR)),
+        guards: user
+            .guards
+            .iter()
+            .flat_map(|guards| Guards::default().looser_than(guards))
+            .collect(),
     }
 }

@@ -10,15 +10,15 @@ use std::sync::Arc;
 use filegrid_auth::{Principal, Scope, Scopes};
 use filegrid_base::error::Error;
 use filegrid_base::error_code::ErrorCode;
-use filegrid_common::registry::{ApiUser, RegistryCommand};
+use filegrid_common::registry::{ApiUser, Guards, RegistryCommand};
 use filegrid_http::exchange::Exchange;
 
 use self::json::{CreateRequest, KeysJson, NewUserJson, UpdateRequest, UserJson, describe, find_user};
-use crate::accounts::parse_root;
+use crate::accounts::{CallerGuards, parse_root};
 use crate::request::body;
 use crate::request::pages::PageRequest;
 use crate::router::{GET, Route, RouteRules};
-use crate::{Api, root_prefix, sees_root, strip_root};
+use crate::{Api, shown_root};
 
 /// Returns the routes. Every node has the registry.
 pub(crate) fn routes() -> Vec<Route<Api>> {
@@ -46,8 +46,9 @@ impl Api {
             .association_state(principal.association)
             .into_iter()
             .flat_map(|state| state.users());
-        let users =
-            users.filter(|user| Some(&user.access_key) > after.as_ref() && sees_root(&principal, &user.root));
+        let users = users.filter(|user| {
+            Some(&user.access_key) > after.as_ref() && shown_root(&principal, &user.root).is_some()
+        });
         let page = request.page(users.map(|user| shown(&principal, user)), |user| {
             user.id.to_owned()
         });
@@ -56,14 +57,15 @@ impl Api {
 
     async fn create_user(&self, exchange: &mut Exchange, principal: Rc<Principal>) -> Result<(), Error> {
         let mut request: CreateRequest = body::read(exchange).await?;
-        require_granted(&principal, request.scopes)?;
         request.root = parse_root(&principal, "root", &request.root)?;
+        require_granted(&principal, request.scopes, &request.root)?;
+        let guards = self.guards_for(&principal, None, request.scopes)?;
         request.expires_at = request
             .expires_at
             .or(principal.owner_ends_ms(&self.registrar.current()));
         self.require_no_later_end(&principal, request.expires_at)?;
         let keys = request
-            .create(&self.registrar, principal.association, exchange.author())
+            .create(&self.registrar, principal.association, guards, exchange.author())
             .await?;
         let user = self.visible_user(&principal, &keys.access_key)?;
         let created = NewUserJson {
@@ -85,21 +87,27 @@ impl Api {
         if request.expires_at.is_some() {
             self.require_no_later_end(&principal, request.expires_at)?;
         }
-        require_granted(&principal, request.scopes.unwrap_or_default())?;
         request.root = request
             .root
             .map(|root| parse_root(&principal, "root", &root))
             .transpose()?;
-        let update = request.into_command(user.association, &user.access_key);
+        let scopes = request.scopes.unwrap_or(user.scopes);
+        require_granted(&principal, scopes, request.root.as_ref().unwrap_or(&user.root))?;
+        let gains_scopes = scopes.and(user.scopes) != scopes;
+        let guards = gains_scopes
+            .then(|| self.guards_for(&principal, Some(&user), scopes))
+            .transpose()?;
+        let update = request.into_command(user.association, &user.access_key, guards.flatten());
         self.registrar.submit_by(exchange.author(), update).await?;
         self.get_user(exchange, principal).await
     }
 
     async fn rotate_secret(&self, exchange: &mut Exchange, principal: Rc<Principal>) -> Result<(), Error> {
         let user = self.changeable_user(exchange, &principal)?;
+        let guards = self.guards_for(&principal, None, user.scopes)?;
         let secret = self
             .registrar
-            .rotate_secret(user.association, &user.access_key, exchange.author())
+            .rotate_secret(user.association, &user.access_key, guards, exchange.author())
             .await?;
         let keys = KeysJson {
             association_key: user.association,
@@ -120,17 +128,32 @@ impl Api {
         self.no_content(exchange).await
     }
 
-    fn visible_user(&self, principal: &Principal, access_key: &str) -> Result<Arc<ApiUser>, Error> {
+    fn guards_for(
+        &self,
+        principal: &Principal,
+        old: Option<&ApiUser>,
+        scopes: Scopes,
+    ) -> Result<Option<Box<Guards>>, Error> {
+        CallerGuards::of(&self.registrar.current(), principal)?.for_user(old, scopes)
+    }
+
+    pub(crate) fn visible_user(
+        &self,
+        principal: &Principal,
+        access_key: &str,
+    ) -> Result<Arc<ApiUser>, Error> {
         let registry = self.registrar.current();
         let user = find_user(&registry, principal.association, access_key).ok();
-        let user = user.filter(|user| sees_root(principal, &user.root)).cloned();
+        let user = user
+            .filter(|user| shown_root(principal, &user.root).is_some())
+            .cloned();
         user.ok_or_else(|| Error::NotFound(format!("the API user {access_key} does not exist")))
     }
 
     fn changeable_user(&self, exchange: &Exchange, principal: &Principal) -> Result<Arc<ApiUser>, Error> {
         let user = self.visible_user(principal, exchange.parameter(0))?;
         self.require_no_later_end(principal, user.expires_at)?;
-        require_granted(principal, user.scopes).map(|()| user)
+        require_granted(principal, user.scopes, &user.root).map(|()| user)
     }
 
     /// Refuses an API user that outlasts the caller, or a key with an end date could lift it.
@@ -144,24 +167,27 @@ impl Api {
     }
 }
 
-/// Checks that the caller has all that these scopes allow. `edge` allows a part of `file.read`.
-fn require_granted(principal: &Principal, scopes: Scopes) -> Result<(), Error> {
-    let needed: Vec<_> = scopes
-        .iter()
-        .map(|scope| {
+/// Checks that the caller has all that these scopes allow below a root. `edge` includes some reading.
+fn require_granted(principal: &Principal, scopes: Scopes, root: &str) -> Result<(), Error> {
+    let management = scopes.and(Scopes::management());
+    // Events, the history and jobs name the files below the root.
+    let shows_names = principal.view.is_some() && management != Scopes::default();
+    for scope in scopes.iter().chain(shows_names.then_some(Scope::FileList)) {
+        principal.require_below(
+            root,
             if scope == Scope::Edge {
                 Scope::FileRead
             } else {
                 scope
-            }
-        })
-        .collect();
-    principal.require_grantable(Scopes::of(&needed))
+            },
+        )?;
+    }
+    principal.require_grantable(management)
 }
 
 fn shown<'a>(principal: &Principal, user: &'a ApiUser) -> UserJson<'a> {
     let mut json = describe(user);
-    json.root = strip_root(&root_prefix(principal), &user.root);
+    json.root = shown_root(principal, &user.root).unwrap_or_default().into();
     // The names of operators may be mail addresses, and a row does not say if its creator is one.
     json.created_by = None;
     json

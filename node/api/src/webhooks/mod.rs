@@ -28,12 +28,14 @@ use uuid::Uuid;
 use self::json::{
     NewWebhookJson, ReplayRequest, SecretJson, WebhookJson, WebhookRequest, WebhookWithStatus, missing_url,
 };
+use crate::dependents::stays_with_association;
 use crate::limits::{DELIVERIES_PAGE_COUNT, WEBHOOK_SECRET_OVERLAP_MS};
 use crate::request::pages::PageRequest;
 use crate::request::{body, query};
 use crate::response::page_writer::PageWriter;
 use crate::router::{GET, Route, RouteRules};
 use crate::{Api, Engines, internal, require_all, root_prefix, sees_root};
+use filegrid_common::registry::ASSOCIATION_OWNER;
 
 pub(crate) use self::section::WebhookSection;
 
@@ -179,7 +181,8 @@ impl Api {
         // rights. So does whoever enables one whose creator has lost them.
         let is_resumed =
             change.enabled == Some(true) && needs_new_creator(&self.registrar.current(), &changed);
-        if changed != *old || is_resumed {
+        let stays = stays_with_association(&self.registrar.current(), principal, &old.created_by);
+        if (changed != *old || is_resumed) && !stays {
             change.created_by = Some(principal.creator_name());
         }
         check_patterns(&changed)?;
@@ -247,7 +250,16 @@ impl Api {
     async fn replay_webhook(&self, exchange: &mut Exchange, principal: Rc<Principal>) -> Result<(), Error> {
         let request: ReplayRequest = body::read(exchange).await?;
         let webhook = self.visible_webhook(exchange, &principal)?;
+        // The association has no time of creation that limits the events, so that of the caller does.
+        let own_since_ms = exchange.files()?.events_since_ms()?;
+        let is_limited = webhook.created_by == ASSOCIATION_OWNER && own_since_ms > webhook.created_at;
         let from = match (request.cursor, request.since) {
+            (None, Some(since_ms)) if is_limited => ReplayFrom::Since(since_ms.max(own_since_ms)),
+            (Some(_), None) if is_limited => {
+                let detail =
+                    "cursor: you may not see the earliest events of this webhook; send since instead";
+                return Err(Error::Forbidden(detail.to_owned()));
+            }
             (Some(cursor), None) => ReplayFrom::Cursor(cursor.parse()?),
             (None, Some(since_ms)) => ReplayFrom::Since(since_ms),
             _ => {

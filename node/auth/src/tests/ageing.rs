@@ -34,6 +34,9 @@ fn person_of(world: &World, provider: Uuid) {
         issuer: "https://id.example".to_owned(),
         subject: "7".to_owned(),
         confirmed_at: Some(1),
+        groups: None,
+        directory_name: None,
+        granted: None,
     };
     let account = NewAccount {
         password_hash: None,
@@ -56,6 +59,7 @@ fn app_passwords_lapse_when_the_provider_has_not_confirmed_their_owner_for_its_p
         hash: credentials::hash_key("app_1"),
         created_at: 1,
         expires_at: None,
+        last_used_at: None,
     };
     world.change_account(LoginChange::AddPassword(password).into());
     for (hours, is_admitted) in [(49, false), (47, true)] {
@@ -78,7 +82,7 @@ fn a_login_is_fresh_for_five_minutes_and_a_renewal_is_none() {
         let token = jwt::sign(
             &registry,
             &world.login.secrets,
-            (owner, false),
+            (owner, None),
             clock::now_s() - age_s,
             900,
         );

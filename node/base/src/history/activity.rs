@@ -70,6 +70,8 @@ kinds! {
     FlowStopped = 46, "flow.stopped";
     /// A flow has made no progress with a search or a file for long.
     FlowStuck = 47, "flow.stuck";
+    /// A webhook, flow or other job has stopped, because its owner has lost a right.
+    JobStopped = 51, "job.stopped";
 }
 
 /// Bytes of a file that one transfer has sent.

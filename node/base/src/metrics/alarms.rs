@@ -251,6 +251,11 @@ impl Health {
                 "FlowStuck",
                 "a flow cannot find or finish its files",
             ),
+            (
+                sums.stopped_jobs > 0,
+                "JobsStopped",
+                "jobs are stopped because their owner has lost a right",
+            ),
             (!self.warnings().is_empty(), "NoRelay", super::NO_RELAY),
         ]
         .map(|(holds, name, text)| holds.then(|| Alarm::warning(&format!("Filegrid{name}"), text)));

@@ -211,6 +211,7 @@ pub struct Health {
     webhooks: Mutex<WebhookHealth>,
     mirrors: Mutex<MirrorHealth>,
     flows: Mutex<FlowHealth>,
+    stopped_jobs: AtomicU64,
     /// Usage by shard.
     usage: Mutex<BTreeMap<u8, UsageHealth>>,
 }
@@ -247,6 +248,7 @@ impl Health {
             webhooks: Mutex::default(),
             mirrors: Mutex::default(),
             flows: Mutex::default(),
+            stopped_jobs: AtomicU64::new(0),
             usage: Mutex::default(),
         })
     }
@@ -393,6 +395,17 @@ impl Health {
     #[must_use]
     pub fn webhooks(&self) -> WebhookHealth {
         *self.webhooks.lock()
+    }
+
+    /// Sets the number of enabled jobs whose owner has lost a right.
+    pub fn note_stopped_jobs(&self, count: u64) {
+        self.stopped_jobs.store(count, Ordering::Relaxed);
+    }
+
+    /// Returns the number of enabled jobs whose owner has lost a right.
+    #[must_use]
+    pub fn stopped_jobs(&self) -> u64 {
+        self.stopped_jobs.load(Ordering::Relaxed)
     }
 
     /// Sets the state of the flows.

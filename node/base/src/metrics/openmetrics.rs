@@ -58,6 +58,8 @@ impl Collector for NodeCollector {
         usage(&mut to, &sums.usage)?;
         mirrors(&mut to, &sums.mirrors)?;
         flows(&mut to, &sums.flows)?;
+        let help = "Webhooks, flows and other jobs that are stopped because their owner has lost a right";
+        gauge(&mut to, "jobs_stopped", help, None, sums.stopped_jobs)?;
         expiry::encode(&mut to)?;
         node(&mut to, &self.0, &sums)
     }

@@ -13,6 +13,7 @@ pub(super) struct Totals {
     pub webhooks: WebhookHealth,
     pub mirrors: MirrorHealth,
     pub flows: FlowHealth,
+    pub stopped_jobs: u64,
     /// Reason why one of the groups refuses uploads.
     pub shortage: Option<Shortage>,
     /// Age of the oldest unfinished write, in milliseconds.
@@ -57,6 +58,7 @@ impl Totals {
             conflicts: sum.conflicts + mirrors.conflicts,
             failing: sum.failing + mirrors.failing,
         };
+        self.stopped_jobs += group.stopped_jobs();
         let (sum, flows) = (self.flows, group.flows());
         self.flows = FlowHealth {
             blocked_jobs: sum.blocked_jobs + flows.blocked_jobs,

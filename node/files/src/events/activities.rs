@@ -1,16 +1,19 @@
 //! Activities as clients see them: events that change no file, and have no sequence.
 
+use std::borrow::Cow;
 use std::net::IpAddr;
 
 use filegrid_base::error::Error;
 use filegrid_base::history::{Activity, ActivityKind};
 use filegrid_common::calendar;
+use filegrid_common::registry::{Right, Scope, Scopes};
 use filegrid_store::{EventLog, EventStream};
 use filegrid_tree::AssociationId;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::client_event::EventActor;
 use super::filter::{EventFilter, EventType};
+use super::history::hint_of;
 use crate::limits::{EVENTS_STEP_MAX_COUNT, EVENTS_STEP_MIN_COUNT};
 
 /// Activity with its JSON, which is a CloudEvents 1.0 object and a Standard Webhooks payload.
@@ -76,6 +79,7 @@ pub(super) fn has_subject(activity: &Activity<'_>) -> bool {
                 | ActivityKind::FlowUncertain
                 | ActivityKind::FlowStopped
                 | ActivityKind::FlowStuck
+                | ActivityKind::JobStopped
                 | ActivityKind::KeyExpiring
         )
 }
@@ -146,6 +150,36 @@ pub fn needs_history(types: &[String]) -> bool {
         .any(|name| kinds.iter().any(|kind| kind.name() == name))
 }
 
+/// Account that may not read the history, and so learns nothing about other users of its directories.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct OwnActivities {
+    pub(super) account: u64,
+    pub(super) scopes: Scopes,
+    /// True in the feed, where programs follow the account's own transfers.
+    pub(super) has_transfers: bool,
+}
+
+impl OwnActivities {
+    /// Returns true for a download by the account's link, and for an event of an object that it manages.
+    fn contain(self, activity: &Activity<'_>) -> bool {
+        use ActivityKind as Kind;
+        let is_own = activity.account == Some(self.account);
+        match activity.kind {
+            Kind::FileDownloaded | Kind::TransferFailed if self.has_transfers => is_own,
+            Kind::FileDownloaded => is_own && activity.client.actor == "link",
+            Kind::HistoryGap => self.has_transfers,
+            Kind::ExpectationMissed | Kind::ExpectationRecovered => self.scopes.has(Scope::ExpectationManage),
+            Kind::FlowSucceeded
+            | Kind::FlowFailed
+            | Kind::FlowUncertain
+            | Kind::FlowStopped
+            | Kind::FlowStuck => self.scopes.has(Scope::FlowManage),
+            Kind::KeyExpiring => self.scopes.has(Scope::KeyManage),
+            _ => false,
+        }
+    }
+}
+
 impl EventFilter {
     /// Returns true if the consumer names a type of activities. Others get none.
     #[must_use]
@@ -158,11 +192,56 @@ impl EventFilter {
     /// Returns the path of an activity from the root, if that contains it. No path needs the root `/`.
     ///
     /// A gap concerns everybody.
-    pub(super) fn place_of<'a>(&self, activity: &Activity<'a>) -> Option<&'a str> {
-        match activity.path {
-            "" => (self.root.is_empty() || activity.kind == ActivityKind::HistoryGap).then_some(""),
-            path => self.below_root(path),
+    pub(super) fn place_of<'a>(&self, activity: &Activity<'a>) -> Option<Cow<'a, str>> {
+        if let Some(own) = self.own_activities {
+            let is_login = matches!(
+                activity.kind,
+                ActivityKind::LoginSucceeded | ActivityKind::LoginFailed
+            );
+            if is_login && activity.account == Some(own.account) {
+                return Some("".into());
+            }
+            own.contain(activity).then_some(())?;
         }
+        // The facts of a job or object may name any path below its root.
+        let lists_all = |path| {
+            self.view
+                .as_ref()
+                .is_none_or(|view| view.rights_below(path).has(Right::List))
+        };
+        match activity.path {
+            "" => ((self.root.is_empty() && lists_all("/")) || activity.kind == ActivityKind::HistoryGap)
+                .then_some("".into()),
+            path => self
+                .below_root(path)
+                .filter(|_| has_subject(activity) || lists_all(path)),
+        }
+    }
+
+    /// Returns true if the patterns of the consumer admit an activity, whose root it sees at `root`.
+    ///
+    /// The event of a job has its own patterns or paths in the fact `paths`, and concerns whatever they may match.
+    fn admits(&self, activity: &Activity<'_>, root: &str) -> bool {
+        #[derive(Deserialize)]
+        struct Facts {
+            paths: Vec<String>,
+        }
+        if has_subject(activity) {
+            return root.is_empty() || self.shows_file(activity.path, false);
+        }
+        if self.paths.is_none() || activity.path.is_empty() {
+            return true;
+        }
+        let paths = serde_json::from_str(activity.facts)
+            .map_or_else(|_| vec!["**".to_owned()], |facts: Facts| facts.paths);
+        paths.iter().any(|pattern| {
+            let hint = hint_of(root, pattern);
+            let file = hint.name.map(|name| format!("{}/{name}", hint.directory));
+            match file.filter(|file| file.strip_prefix(root) == Some(pattern)) {
+                Some(file) => self.sees(&file),
+                None => self.may_show_below(&hint.directory),
+            }
+        })
     }
 }
 
@@ -210,12 +289,11 @@ pub fn next_activities(
             read = number;
             let is_wanted =
                 activity.time_ms >= since_ms && filter.types.contains(&EventType::Activity(activity.kind));
-            let path = filter.place_of(&activity).filter(|path| {
-                is_wanted
-                    && (!has_subject(&activity) || path.is_empty() || filter.shows_file(activity.path, false))
-            });
+            let path = filter
+                .place_of(&activity)
+                .filter(|path| is_wanted && filter.admits(&activity, path));
             left -= usize::from(path.is_some());
-            Some(path.map(|path| ClientActivity::new(association, number, &activity, path)))
+            Some(path.map(|path| ClientActivity::new(association, number, &activity, &path)))
         },
     )?;
     // A position after the last one is of a `DATA` that an older copy has replaced.

@@ -6,7 +6,9 @@ use std::time::Instant;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_store::{EventLog, EventPage, StoredEvent};
-use filegrid_tree::{AssociationId, FileRow, Id, ROOTS, Row, TreeError, TreePath, View, keys, lookup, walk};
+use filegrid_tree::{
+    AssociationId, FileRow, Id, ROOTS, Row, RowRef, TreeError, TreePath, View, keys, lookup, walk,
+};
 
 use super::client_event::{ClientEvent, FileVersion};
 use super::cursor::EventCursor;
@@ -139,15 +141,15 @@ pub(super) fn read(
 }
 
 /// Collects the events of a batch.
-struct BatchBuilder<'a> {
-    view: &'a dyn View,
-    association: AssociationId,
-    filter: &'a EventFilter,
+pub(super) struct BatchBuilder<'a> {
+    pub(super) view: &'a dyn View,
+    pub(super) association: AssociationId,
+    pub(super) filter: &'a EventFilter,
     max: usize,
     /// Time before which the consumer sees no events.
     since_ms: i64,
     /// Number of entries in moved directories that may still be read.
-    files_left: usize,
+    pub(super) files_left: usize,
     /// Length of the paths in `events`.
     path_bytes: usize,
     end: Instant,
@@ -155,7 +157,7 @@ struct BatchBuilder<'a> {
 }
 
 impl BatchBuilder<'_> {
-    fn is_full(&self) -> bool {
+    pub(super) fn is_full(&self) -> bool {
         // Each call must read at least one file, or the position would stay the same.
         let has_read_files = self.files_left < EVENTS_STEP_MAX_COUNT;
         self.events.len() >= self.max
@@ -175,6 +177,9 @@ impl BatchBuilder<'_> {
         let after = EventCursor::after(event.sequence);
         if event.time_ms < self.since_ms {
             return Ok(after);
+        }
+        if let Some(view) = self.filter.view_for_parts(event) {
+            return self.add_parts(view, event, inside);
         }
         match self.filter.effect(event) {
             VisibleEffect::Nothing => {}
@@ -244,12 +249,9 @@ impl BatchBuilder<'_> {
             }
             self.files_left -= 1;
             path.get(directory.len()..).unwrap_or_default().clone_into(inside);
-            // A file that was uploaded after the move has an event of its own.
-            let is_later = event.version > 0
-                && row.version().is_some_and(|version| version > event.version)
-                && row.created_at() > event.time_ms;
-            let is_hidden = is_later || (row.is_placeholder() && !self.filter.shows_placeholders());
-            let visible = row.version().filter(|_| !is_hidden);
+            let visible = row
+                .version()
+                .filter(|_| !is_hidden_file(self.filter, event, &row));
             let visible = visible.and_then(|_| self.filter.file_of(moved, inside));
             let Some(visible) = visible else {
                 return ControlFlow::Continue(());
@@ -280,10 +282,11 @@ impl BatchBuilder<'_> {
         // Only the path of the root has a slash at its end. It has such an event if its deleted contents are restored.
         let [moved, directory] = [event.path.as_str(), directory].map(|path| path.trim_end_matches('/'));
         let present = present + directory.get(moved.len()..).unwrap_or_default();
-        Ok(Some(present).filter(|path| self.filter.below_root(path).is_some()))
+        let is_uniform = |path: &str| self.filter.view.as_ref().is_none_or(|view| view.is_uniform(path));
+        Ok(Some(present).filter(|path| self.filter.below_root(path).is_some() && is_uniform(path)))
     }
 
-    fn push_file(
+    pub(super) fn push_file(
         &mut self,
         event: &StoredEvent,
         visible: VisibleEvent,
@@ -306,7 +309,7 @@ impl BatchBuilder<'_> {
     }
 
     /// Adds an event that is stored itself.
-    fn push_stored(
+    pub(super) fn push_stored(
         &mut self,
         event: &StoredEvent,
         id: String,
@@ -393,8 +396,17 @@ pub fn directory_path(
     Ok(Some(path).filter(|_| is_there))
 }
 
+/// Returns true if a file in a moved directory gets no event from that move.
+pub(super) fn is_hidden_file(filter: &EventFilter, event: &StoredEvent, row: &RowRef<'_>) -> bool {
+    // A file that was uploaded after the move has an event of its own.
+    let is_later = event.version > 0
+        && row.version().is_some_and(|version| version > event.version)
+        && row.created_at() > event.time_ms;
+    is_later || (row.is_placeholder() && !filter.shows_placeholders())
+}
+
 /// Returns a position within an event that moves a directory.
-fn within(event: &StoredEvent, inside: String) -> EventCursor {
+pub(super) fn within(event: &StoredEvent, inside: String) -> EventCursor {
     EventCursor {
         sequence: event.sequence.saturating_sub(1),
         inside: Some(inside),

@@ -1,13 +1,16 @@
 //! Filter of a consumer: turns what has happened into what the consumer sees of it.
 
+use std::borrow::Cow;
 use std::sync::{Arc, LazyLock};
 
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::history::ActivityKind;
+use filegrid_common::registry::{AccountView, Right};
 use filegrid_store::{Notice, StoredEvent};
 use filegrid_tree::{AssociationId, EventKind, Row, TreePath, View, lookup};
 
+use super::activities::OwnActivities;
 use super::path_patterns::PathPatterns;
 
 /// Names of unfinished files, and of files that belong to the system of the client.
@@ -112,9 +115,9 @@ pub(super) struct MovedDirectory<'e> {
     /// Present directory of the files in the association's tree; `None` if no file can have an event.
     pub(super) directory: Option<&'e str>,
     /// Path of that directory from the consumer's root; empty for the root.
-    to: &'e str,
+    to: Cow<'e, str>,
     /// Its path before the move; `None` if it was outside the root, or for a copy.
-    from: Option<&'e str>,
+    from: Option<Cow<'e, str>>,
 }
 
 /// Visibility of the paths below a directory.
@@ -147,6 +150,10 @@ pub struct EventFilter {
     shows_placeholders: bool,
     /// Creation time of the consumer in Unix milliseconds; `None` if it may see all earlier events.
     created_ms: Option<i64>,
+    /// Folders and rights of an account, which sees events only where it may list.
+    pub(super) view: Option<Arc<AccountView>>,
+    /// Set for an account that may not read the history.
+    pub(super) own_activities: Option<OwnActivities>,
 }
 
 impl EventFilter {
@@ -190,6 +197,8 @@ impl EventFilter {
             },
             shows_placeholders: exclude.is_some_and(<[String]>::is_empty),
             created_ms: None,
+            view: None,
+            own_activities: None,
         })
     }
 
@@ -237,14 +246,23 @@ impl EventFilter {
         let Some(created_ms) = self.created_ms.filter(has_earlier) else {
             return Ok(i64::MIN);
         };
-        Ok(
-            match lookup(view, association, &TreePath::from_walk(&self.root))? {
+        let since_ms = |directory: &TreePath| {
+            Ok::<_, Error>(match lookup(view, association, directory)? {
                 // The clock was set back, so new events seem older than the directory.
-                Some(Row::Dir(root)) if root.created_at > clock::now_ms() => i64::MIN,
-                Some(Row::Dir(root)) => root.created_at.min(created_ms),
+                Some(Row::Dir(row)) if row.created_at > clock::now_ms() => i64::MIN,
+                Some(Row::Dir(row)) => row.created_at.min(created_ms),
                 Some(Row::File(_)) | None => created_ms,
-            },
-        )
+            })
+        };
+        let root = TreePath::from_walk(&self.root);
+        let mut shared = self
+            .view
+            .iter()
+            .flat_map(|view| view.places())
+            .filter(|place| !place.path.starts_with(&root));
+        shared.try_fold(since_ms(&root)?, |latest_ms, place| {
+            Ok(since_ms(&place.path)?.max(latest_ms))
+        })
     }
 
     /// Returns the bytes that the consumer's own patterns occupy.
@@ -280,13 +298,17 @@ impl EventFilter {
     pub fn shows_notice(&self, notice: &Notice) -> bool {
         let directory = notice.directory.as_deref();
         self.types.iter().any(|kind| kind.name() == notice.kind)
-            && directory.is_none_or(|directory| self.below_root(directory).is_some())
+            && directory.is_none_or(|directory| {
+                self.below_root(directory)
+                    .is_some_and(|shown| self.may_show_below(&shown))
+            })
     }
 
     /// Returns what the consumer sees of a stored event.
     pub(super) fn effect<'e>(&'e self, event: &'e StoredEvent) -> VisibleEffect<'e> {
         let to = self.visible_file(&event.path);
-        let visible_from = || event.from.as_deref().and_then(|path| self.visible_file(path));
+        let from = event.from.as_deref().and_then(|path| self.visible_file(path));
+        let (from, to) = (from.as_deref(), to.as_deref());
         let seen = match event.kind {
             kind if kind.is_placeholder() && !self.shows_placeholders => None,
             EventKind::FileCreated | EventKind::PlaceholderCreated => {
@@ -297,12 +319,12 @@ impl EventFilter {
                 to.and_then(|path| self.report(EventType::FileDeleted, path))
             }
             EventKind::FileMoved | EventKind::PlaceholderMoved => {
-                self.moved_file(EventType::FileCreated, visible_from(), to)
+                self.moved_file(EventType::FileCreated, from, to)
             }
-            EventKind::FileMovedOver => self.moved_file(EventType::FileReplaced, visible_from(), to),
+            EventKind::FileMovedOver => self.moved_file(EventType::FileReplaced, from, to),
             EventKind::DirectoryCreated => {
                 let path = self.below_root(&event.path).filter(|path| self.sees(path));
-                path.and_then(|path| self.report(EventType::DirectoryCreated, path))
+                path.and_then(|path| self.report(EventType::DirectoryCreated, &path))
             }
             EventKind::DirectoryDeleted => self.deleted_directory(&event.path),
             EventKind::DirectoryMoved | EventKind::DirectoryCopied => {
@@ -315,7 +337,7 @@ impl EventFilter {
     /// Returns the event of a file in a moved directory. `below` is its path from there.
     pub(super) fn file_of(&self, moved: &MovedDirectory<'_>, below: &str) -> Option<VisibleEvent> {
         let to = Some(format!("{}{below}", moved.to)).filter(|path| self.sees(path));
-        let from = moved.from.map(|from| format!("{from}{below}"));
+        let from = moved.from.as_ref().map(|from| format!("{from}{below}"));
         let from = from.filter(|path| self.sees(path));
         self.moved_file(EventType::FileCreated, from.as_deref(), to.as_deref())
     }
@@ -339,12 +361,13 @@ impl EventFilter {
     /// Returns the event of a directory that disappears with everything below it.
     ///
     /// Consumers that see only some of its files need it, too, because those files have no events of their own.
-    fn deleted_directory(&self, path: &str) -> Option<VisibleEvent> {
+    pub(super) fn deleted_directory(&self, path: &str) -> Option<VisibleEvent> {
         let path = if self.is_above_root(path) {
-            ""
+            "".into()
         } else {
             self.below_root(path)?
         };
+        let path = &*path;
         let is_visible = self.sees(path) || self.below(path) != Visibility::Nothing;
         is_visible
             .then(|| self.report(EventType::DirectoryDeleted, path))
@@ -354,7 +377,7 @@ impl EventFilter {
     /// Returns the effect of a directory that appears with its contents. `from` is its path before a move.
     fn moved_directory<'e>(&'e self, from: Option<&'e str>, path: &'e str) -> VisibleEffect<'e> {
         let (directory, to) = if self.is_above_root(path) {
-            (self.root.as_str(), "")
+            (self.root.as_str(), "".into())
         } else if let Some(to) = self.below_root(path) {
             (path, to)
         } else {
@@ -362,7 +385,8 @@ impl EventFilter {
             let deleted = from.and_then(|from| self.deleted_directory(from));
             return deleted.map_or(VisibleEffect::Nothing, VisibleEffect::One);
         };
-        let from = from.and_then(|from| self.below_root(from));
+        let places = (from.and_then(|from| self.below_root(from)), to);
+        let (from, to) = (places.0.as_deref(), &*places.1);
         let before = from.map_or(Visibility::Nothing, |from| self.below(from));
         let after = self.below(to);
         let is_same = before == after && after != Visibility::ByPath;
@@ -388,13 +412,13 @@ impl EventFilter {
             first: first.flatten(),
             last: left.and_then(|from| self.report(EventType::DirectoryDeleted, from)),
             directory: has_events.then_some(directory),
-            to,
-            from,
+            to: places.1,
+            from: places.0,
         })
     }
 
     /// Returns an event, if the consumer wants its type.
-    fn report(&self, kind: EventType, path: &str) -> Option<VisibleEvent> {
+    pub(super) fn report(&self, kind: EventType, path: &str) -> Option<VisibleEvent> {
         self.wants(kind).then(|| VisibleEvent {
             kind,
             path: shown(path),
@@ -409,18 +433,27 @@ impl EventFilter {
     /// Returns the path of a file from the consumer's root, if the consumer sees it.
     ///
     /// A file in the place of the root is invisible, since the consumer could not read it.
-    fn visible_file<'p>(&self, path: &'p str) -> Option<&'p str> {
-        let path = self.below_root(path).filter(|path| !path.is_empty());
+    pub(super) fn visible_file<'p>(&self, path: &'p str) -> Option<Cow<'p, str>> {
+        let is_folder = |view: &Arc<AccountView>| view.is_standing(&TreePath::from_walk(path));
+        let path = self
+            .below_root(path)
+            .filter(|shown| !shown.is_empty() && !self.view.as_ref().is_some_and(is_folder));
         path.filter(|path| self.sees(path))
     }
 
     /// Returns a path of the tree from the consumer's root, or `None` if it is outside.
     ///
     /// The root itself is empty.
-    pub(super) fn below_root<'p>(&self, path: &'p str) -> Option<&'p str> {
+    pub(super) fn below_root<'p>(&self, path: &'p str) -> Option<Cow<'p, str>> {
+        if let Some(view) = &self.view {
+            let shown = view
+                .show(path)
+                .filter(|_| view.rights_at(path).has(Right::List))?;
+            return Some(if shown == "/" { "".into() } else { shown });
+        }
         match path.strip_prefix(self.root.as_str())? {
-            "/" => Some(""),
-            below => (below.is_empty() || below.starts_with('/')).then_some(below),
+            "/" => Some("".into()),
+            below => (below.is_empty() || below.starts_with('/')).then_some(below.into()),
         }
     }
 
@@ -428,11 +461,12 @@ impl EventFilter {
     pub(super) fn is_above_root(&self, path: &str) -> bool {
         let path = path.strip_suffix('/').unwrap_or(path);
         let below = self.root.strip_prefix(path);
-        below.is_some_and(|below| below.starts_with('/'))
+        // See `folders.rs` for the directories above the root or a folder of an account.
+        self.view.is_none() && below.is_some_and(|below| below.starts_with('/'))
     }
 
     /// Returns true if the patterns show a path, which begins at the root.
-    fn sees(&self, path: &str) -> bool {
+    pub(super) fn sees(&self, path: &str) -> bool {
         let path = path.strip_prefix('/').unwrap_or(path);
         let is_in = |patterns: &Arc<PathPatterns>| patterns.contains(path);
         self.paths.as_ref().is_none_or(is_in) && !self.exclude.as_ref().is_some_and(is_in)
@@ -535,11 +569,11 @@ mod tests {
             ("/a", None),
             ("/", None),
         ] {
-            assert_eq!(below.below_root(path), expected, "{path}");
+            assert_eq!(below.below_root(path).as_deref(), expected, "{path}");
         }
         let all = filter("/", &[], &[], None);
         assert_eq!(
-            (all.below_root("/"), all.below_root("/a")),
+            (all.below_root("/").as_deref(), all.below_root("/a").as_deref()),
             (Some(""), Some("/a"))
         );
         let above = ["/", "/a", "/a/b", "/a/", "/b"].map(|path| below.is_above_root(path));

@@ -10,7 +10,7 @@ use filegrid_base::history::{Activity, ActivityKind};
 use filegrid_common::calendar::DAY_MS;
 use filegrid_common::registry::Registry;
 use filegrid_store::{FoundEvent, HistoryKey, HistoryPage, HistorySearch, PathHint, Probe, StoredEvent};
-use filegrid_tree::{AssociationId, EventKind, TreePath, View};
+use filegrid_tree::{AssociationId, EventKind, View};
 
 use super::activities::{ClientActivity, has_subject};
 use super::cursor::EventCursor;
@@ -95,23 +95,27 @@ struct HistoryReader<'a> {
     filter: EventFilter,
     patterns: EventFilter,
     hints: Vec<PathHint>,
-    /// Account that sees only its own logins, and the downloads of its links.
-    only_account: Option<u64>,
 }
 
 impl<'a> HistoryReader<'a> {
-    fn new(query: &'a HistoryQuery, root: &TreePath, only_account: Option<u64>) -> Result<Self, Error> {
-        let filter = EventFilter::new(root, &query.types, &[], Some(&[]))?;
+    /// Creates the reader for a user, or else for the operator.
+    fn new(query: &'a HistoryQuery, user: Option<&UserFiles>) -> Result<Self, Error> {
+        let root = user.map(UserFiles::root).cloned().unwrap_or_default();
+        let limited = |filter: EventFilter| match user {
+            Some(user) => user.limit_events(&filter),
+            None => filter,
+        };
+        let mut filter = limited(EventFilter::new(&root, &query.types, &[], Some(&[]))?);
+        if let Some(own) = &mut filter.own_activities {
+            own.has_transfers = false;
+        }
+        // With folders, the hints begin at the root of the account instead of that of the tree.
+        let top = if filter.view.is_some() { "" } else { &filter.root };
         Ok(Self {
             query,
-            patterns: EventFilter::new(root, &[], &query.paths, Some(&[]))?,
-            hints: query
-                .paths
-                .iter()
-                .map(|pattern| hint_of(&filter.root, pattern))
-                .collect(),
+            patterns: limited(EventFilter::new(&root, &[], &query.paths, Some(&[]))?),
+            hints: query.paths.iter().map(|pattern| hint_of(top, pattern)).collect(),
             filter,
-            only_account,
         })
     }
 
@@ -121,17 +125,26 @@ impl<'a> HistoryReader<'a> {
             .until_ms
             .map_or(i64::MAX, |until_ms| until_ms.saturating_sub(1));
         let mut kinds = kinds_of(&self.filter);
-        kinds.retain(|kind| self.only_account.is_none() || EventKind::from_number(*kind).is_none());
+        kinds.retain(|kind| self.filter.own_activities.is_none() || EventKind::from_number(*kind).is_none());
         let mut probe = Probe::new(since_ms.max(query.since_ms.unwrap_or(i64::MIN))..=until_ms, kinds);
         probe.require(query.actor.as_deref(), query.address, query.request_id);
-        self.hints.iter().for_each(|hint| probe.allow_paths(hint));
+        if self.filter.view.is_none() {
+            self.hints.iter().for_each(|hint| probe.allow_paths(hint));
+        }
         probe
     }
 
     /// Returns true if the patterns match a path of the tree, or may match something changed with it.
     fn matches(&self, path: &str, has_contents: bool) -> bool {
+        let shown = self
+            .filter
+            .view
+            .as_ref()
+            .map(|view| view.show(path).unwrap_or_default());
         let is_above = |hint: &PathHint| {
-            let below = hint.directory.strip_prefix(path.trim_end_matches('/'));
+            let below = hint
+                .directory
+                .strip_prefix(shown.as_deref().unwrap_or(path).trim_end_matches('/'));
             below.is_some_and(|below| below.is_empty() || below.starts_with('/'))
         };
         !path.is_empty()
@@ -159,18 +172,20 @@ impl<'a> HistoryReader<'a> {
         }
         if let Some(activity) = Activity::of(record) {
             let path = self
+                .filter
                 .place_of(&activity)
                 .filter(|_| self.hints.is_empty() || has_subject(&activity));
             return Ok(
-                path.map(|path| ClientActivity::new(found.association, found.number, &activity, path).json)
+                path.map(|path| ClientActivity::new(found.association, found.number, &activity, &path).json)
             );
         }
         let invalid = || Error::Damaged("cannot read a stored event: its row is invalid".to_owned());
         let event = StoredEvent::of(found.number, record).ok_or_else(invalid)?;
-        let visible = match self.filter.effect(&event) {
-            VisibleEffect::Nothing => None,
-            VisibleEffect::One(visible) => Some(visible),
-            VisibleEffect::Files(moved) => moved.first.or(moved.last),
+        let visible = match (self.filter.view_for_parts(&event), self.filter.effect(&event)) {
+            (Some(view), _) => self.filter.first_part(view, &event),
+            (None, VisibleEffect::Nothing) => None,
+            (None, VisibleEffect::One(visible)) => Some(visible),
+            (None, VisibleEffect::Files(moved)) => moved.first.or(moved.last),
         };
         let Some(visible) = visible else { return Ok(None) };
         let (id, cursor) = (
@@ -181,18 +196,6 @@ impl<'a> HistoryReader<'a> {
         serde_json::to_string(&event)
             .map(Some)
             .map_err(|error| Error::Internal(error.to_string()))
-    }
-
-    fn place_of<'p>(&self, activity: &Activity<'p>) -> Option<&'p str> {
-        let is_own = self.only_account.is_some() && activity.account == self.only_account;
-        match activity.kind {
-            ActivityKind::LoginSucceeded | ActivityKind::LoginFailed if is_own => Some(""),
-            ActivityKind::FileDownloaded if is_own && activity.client.actor == "link" => {
-                self.filter.place_of(activity)
-            }
-            _ if self.only_account.is_some() => None,
-            _ => self.filter.place_of(activity),
-        }
     }
 }
 
@@ -213,7 +216,7 @@ impl Gate {
         query: &HistoryQuery,
         (cursor, limit): (HistoryKey, usize),
     ) -> Result<HistoryPage, Error> {
-        let reader = HistoryReader::new(query, &TreePath::root(), None)?;
+        let reader = HistoryReader::new(query, None)?;
         let search = HistorySearch::new(associations, reader.probe(i64::MIN), cursor, limit);
         self.run_search(Party::Association(AssociationId::NIL), search, &reader)
             .await
@@ -267,12 +270,10 @@ impl UserFiles {
         } else {
             &[Scope::HistoryRead]
         })?;
-        let (reader, association) = (
-            HistoryReader::new(query, self.root(), only_account)?,
-            self.association(),
-        );
-        let aged = reader.filter.clone().created_at(self.created_ms());
-        let since_ms = aged.visible_since(self.store().view().as_ref(), association, i64::MIN)?;
+        let (reader, association) = (HistoryReader::new(query, Some(self))?, self.association());
+        let since_ms = reader
+            .filter
+            .visible_since(self.store().view().as_ref(), association, i64::MIN)?;
         let search = HistorySearch::new(&[association], reader.probe(since_ms), cursor, limit);
         let page = self
             .gate()

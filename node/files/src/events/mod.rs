@@ -8,6 +8,7 @@ mod client_event;
 mod cursor;
 mod feed;
 mod filter;
+mod folders;
 mod glob;
 mod history;
 mod path_patterns;

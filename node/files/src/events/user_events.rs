@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use filegrid_auth::Scope;
+use filegrid_auth::{Scope, Scopes};
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{Party, Slice};
 use filegrid_store::{EventLog, Notice};
 
+use super::activities::OwnActivities;
 use super::{ActivityBatch, EventBatch, EventCursor, EventFilter, next_activities, next_events, oldest};
 use crate::UserFiles;
 
@@ -16,8 +17,6 @@ pub struct UserEvents {
     log: EventLog,
     /// Position after the last event without a sequence.
     notice_position: u64,
-    /// See [`EventFilter::created_at`].
-    created_ms: Option<i64>,
 }
 
 impl UserFiles {
@@ -39,7 +38,6 @@ impl UserFiles {
         self.require(Scope::EventRead)?;
         let log = self.store().event_log();
         Ok(UserEvents {
-            created_ms: self.created_ms(),
             files: self.clone(),
             notice_position: log.notice_position(),
             log,
@@ -52,12 +50,29 @@ impl UserFiles {
     ///
     /// If the tree cannot be read.
     pub fn events_since_ms(&self) -> Result<i64, Error> {
-        let filter = EventFilter::new(self.root(), &[], &[], None)?.created_at(self.created_ms());
+        let filter = self.limit_events(&EventFilter::new(self.root(), &[], &[], None)?);
         filter.visible_since(self.store().view().as_ref(), self.association(), i64::MIN)
     }
 
+    /// Returns the filter that every reader passes through: it shows only what the user may know.
+    pub(super) fn limit_events(&self, filter: &EventFilter) -> EventFilter {
+        let mut filter = filter.clone().created_at(self.created_ms());
+        filter.view = self.grant().view().cloned();
+        let account = self.account().filter(|_| !self.has(Scope::HistoryRead));
+        let scopes = Scopes::management()
+            .iter()
+            .filter(|scope| self.has(*scope))
+            .fold(Scopes::default(), Scopes::with);
+        filter.own_activities = account.map(|account| OwnActivities {
+            account,
+            scopes,
+            has_transfers: true,
+        });
+        filter
+    }
+
     /// Returns the argument of [`EventFilter::created_at`] for the user.
-    pub(super) fn created_ms(&self) -> Option<i64> {
+    fn created_ms(&self) -> Option<i64> {
         let (association, registry) = (self.association(), self.gate().registry().current());
         let created_ms = match self.account() {
             Some(id) => registry
@@ -95,7 +110,7 @@ impl UserEvents {
     ) -> Result<EventBatch, Error> {
         let association = self.files.association();
         Slice::begin(Party::Association(association)).await;
-        let filter = filter.clone().created_at(self.created_ms);
+        let filter = self.files.limit_events(filter);
         next_events(&self.log, association, &filter, cursor, max)
     }
 
@@ -119,7 +134,7 @@ impl UserEvents {
         position: u64,
         max: usize,
     ) -> Result<ActivityBatch, Error> {
-        let filter = filter.clone().created_at(self.created_ms);
+        let filter = self.files.limit_events(filter);
         next_activities(
             &self.log,
             self.files.association(),
@@ -133,6 +148,10 @@ impl UserEvents {
     pub fn notices(&mut self, filter: &EventFilter, max: usize) -> Vec<Arc<Notice>> {
         let (notices, position) = self.log.notices_after(self.notice_position);
         self.notice_position = position;
+        if notices.is_empty() {
+            return Vec::new();
+        }
+        let filter = self.files.limit_events(filter);
         let is_shown = |notice: &&Arc<Notice>| {
             notice.association == self.files.association() && filter.shows_notice(notice)
         };

@@ -11,12 +11,13 @@ mod write_queue;
 use std::ops::Range;
 use std::rc::Rc;
 
-use filegrid_auth::Scope;
 use filegrid_base::error::Error;
 use filegrid_base::limits::COLD_READ_BYTES;
 use filegrid_base::uring;
+use filegrid_common::registry::Right;
 use filegrid_store::limits::FILE_EXTENTS_MAX_COUNT;
 use filegrid_store::{FileReader, InlineBlob, OpenFile};
+use filegrid_tree::TreePath;
 use filegrid_tree::{Extent, FileContent, FileRow};
 use futures::channel::oneshot;
 
@@ -37,6 +38,8 @@ pub struct FileWriter<P: AsRef<[u8]>> {
     memory: BufferMemory,
     files: UserFiles,
     old: Option<OpenFile>,
+    /// Path at which `old` was opened, whose rights decide if the client may read it.
+    old_path: TreePath,
     pieces: ExtentMap,
     streams: Vec<Stream>,
     running: Option<WriteStream<P>>,
@@ -69,7 +72,8 @@ struct WriteStream<P: AsRef<[u8]>> {
 impl<P: AsRef<[u8]> + 'static> FileWriter<P> {
     /// Starts from the content of `old`, or from an empty file.
     #[must_use]
-    pub fn new(files: UserFiles, old: Option<OpenFile>) -> Self {
+    pub fn new(files: UserFiles, old: Option<(OpenFile, &TreePath)>) -> Self {
+        let (old, old_path) = old.unzip();
         let pieces = old
             .as_ref()
             .map_or_else(ExtentMap::default, |old| ExtentMap::old(old.row.size));
@@ -77,6 +81,7 @@ impl<P: AsRef<[u8]> + 'static> FileWriter<P> {
             memory: files.buffer_memory(),
             files,
             old,
+            old_path: old_path.cloned().unwrap_or_default(),
             pieces,
             streams: Vec::new(),
             running: None,
@@ -171,8 +176,8 @@ impl<P: AsRef<[u8]> + 'static> FileWriter<P> {
     ///
     /// The disk has failed, or a write-only account has opened stored content, which it may only continue.
     pub async fn read(&mut self, at: u64, out: &mut [u8]) -> Result<usize, Error> {
-        if self.old.is_some() && self.files.is_write_only() {
-            self.files.require(Scope::FileRead)?;
+        if self.old.is_some() && self.files.view().is_some() {
+            self.files.require_right(Right::Download, &self.old_path)?;
         }
         self.finish().await?;
         self.limit_streams().await?;

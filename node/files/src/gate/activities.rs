@@ -7,6 +7,7 @@ use filegrid_common::safe_text::hide_secrets;
 use filegrid_tree::TreePath;
 use serde_json::json;
 
+use super::rights::MISSING_RIGHT;
 use super::{Client, Gate, Grant, UserFiles};
 use crate::limits::FAILURE_REASON_MAX_BYTES;
 
@@ -48,7 +49,10 @@ impl Gate {
         // A text that is no path must not show the event to the users of other directories.
         let path = TreePath::parse(failure.path)
             .ok()
-            .filter(|path| path.starts_with(grant.root()));
+            .filter(|path| match grant.view() {
+                Some(view) => view.place_of(path.as_str()).is_some(),
+                None => path.starts_with(grant.root()),
+            });
         let path = path.as_ref().unwrap_or(grant.root());
         let reason = without_paths(failure.reason, path);
         let path = path.as_str();
@@ -116,7 +120,9 @@ impl UserFiles {
             "delete" => Some(Scope::FileDelete),
             _ => None,
         };
-        if matches!(self.grant(), Grant::Session(_)) && needed.is_some_and(|scope| !self.has(scope)) {
+        let is_denied =
+            needed.is_some_and(|scope| !self.has(scope)) || failure.reason.contains(MISSING_RIGHT);
+        if matches!(self.grant(), Grant::Session(_)) && is_denied {
             self.note_denial(failure);
         } else if matches!(failure.operation, "upload" | "download") {
             self.gate()

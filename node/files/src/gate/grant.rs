@@ -10,6 +10,7 @@ use filegrid_auth::{AccountPrincipal, OwnUploads, Principal, Scopes};
 use filegrid_base::error::Error;
 use filegrid_base::open_sessions::Revocable;
 use filegrid_base::uring;
+use filegrid_common::registry::AccountView;
 use filegrid_store::UploadLink;
 use filegrid_tree::{Actor, AssociationId, TreePath};
 
@@ -59,10 +60,20 @@ impl Grant {
         }
     }
 
+    /// Returns the folders and rights of the account. Those of a link's creator also limit its visitors.
+    pub(crate) fn view(&self) -> Option<&Arc<AccountView>> {
+        match self {
+            Self::Login(principal) => principal.view.as_ref(),
+            Self::Session(account) => account.view.as_ref(),
+            Self::Delegated(delegation) => delegation.creator.view.as_ref(),
+            Self::Operator(_) => None,
+        }
+    }
+
     pub(super) fn scopes(&self) -> Scopes {
         match self {
             Self::Login(principal) => principal.scopes,
-            Self::Session(account) => Scopes::of(account.access.file_scopes()),
+            Self::Session(account) => account.scopes,
             Self::Delegated(delegation) => delegation.scopes,
             Self::Operator(_) => Scopes::all(),
         }
@@ -70,7 +81,7 @@ impl Grant {
 
     pub(super) fn own_uploads(&self) -> Option<Arc<OwnUploads>> {
         match self {
-            Self::Login(principal) => principal.is_write_only.then(Arc::default),
+            Self::Login(principal) => OwnUploads::for_view(principal.view.as_deref()),
             Self::Session(account) => account.own_uploads.clone(),
             // The URL decides what happens to an existing name, also if a write-only account has created it.
             Self::Delegated(_) | Self::Operator(_) => None,

@@ -6,9 +6,11 @@
 //! | module | contents |
 //! |---|---|
 //! | `grant` | kinds of credentials, and the check that one is still valid |
-//! | `rights` | root and scopes |
+//! | `paths` | translation between the paths of a client and those of the tree |
+//! | `rights` | scopes, reach, and the rights at a path |
+//! | `partial_rights` | changes of accounts whose rights depend on the path |
 //! | `restrictions` | protocols of an account, and the names that it may give files |
-//! | `write_only` | entries that write-only accounts see, and the changes that they may make |
+//! | `own_uploads` | uploads that an account may see and finish without further rights |
 //! | `resources`, `buffers` | memory, time of the shard and bandwidth |
 //! | `presence` | requests and sessions for which a move waits |
 //! | `activities` | downloads, failures and refusals for the history |
@@ -18,11 +20,13 @@ mod activities;
 mod buffers;
 mod grant;
 mod operator;
+mod own_uploads;
+mod partial_rights;
+mod paths;
 mod presence;
 mod resources;
 mod restrictions;
 mod rights;
-mod write_only;
 
 use std::cell::{Cell, OnceCell};
 use std::net::IpAddr;
@@ -48,11 +52,12 @@ pub use self::buffers::BufferMemory;
 pub(crate) use self::buffers::MIDDLE_BYTES;
 pub use self::grant::Grant;
 pub use self::operator::StoredUsage;
+pub(crate) use self::own_uploads::OwnChange;
+use self::own_uploads::session_uploads;
+pub(crate) use self::paths::parent_in;
 pub use self::presence::{ClientUse, RunningUse};
 use self::presence::{Presence, PresenceList};
 pub use self::resources::Memory;
-pub(crate) use self::write_only::OwnChange;
-use self::write_only::session_uploads;
 use crate::events::EventStreams;
 use crate::limits::{
     BUFFERS_ASSOCIATION_MAX_BYTES, BUFFERS_MAX_BYTES, REQUESTS_ASSOCIATION_MAX_BYTES, REQUESTS_MAX_BYTES,
@@ -142,7 +147,7 @@ struct Admission {
     grant: Grant,
     client: Client,
     presence: Option<Arc<Presence>>,
-    /// Uploads of this session of a write-only account. It also sees the recent uploads from its address.
+    /// Uploads of this session, if they give the account further rights.
     own_uploads: Option<Arc<OwnUploads>>,
     /// Scopes that it has at this moment.
     scopes: Cell<Scopes>,
@@ -293,7 +298,7 @@ impl UserFiles {
         self.0.grant.account()
     }
 
-    /// Returns the directory that holds all that the user sees. It has no row before its first upload.
+    /// Returns the directory that the user sees as `/`. It has no row before its first upload.
     #[must_use]
     pub fn root(&self) -> &TreePath {
         self.0.grant.root()

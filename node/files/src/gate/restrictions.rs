@@ -19,6 +19,8 @@ pub(crate) struct NameRules {
     /// `None` if every name is allowed that is not denied.
     allowed: Option<Vec<Pattern>>,
     denied: Vec<Pattern>,
+    /// True if they also keep the account from existing files.
+    is_strict: bool,
 }
 
 impl NameRules {
@@ -31,11 +33,12 @@ impl NameRules {
         (!allowed.is_empty() || !denied.is_empty()).then(|| Self {
             allowed: (!allowed.is_empty()).then(|| compile(allowed)),
             denied: compile(denied),
+            is_strict: false,
         })
     }
 
     /// Returns true if a file may have a name. A temporary name also counts as the name that it stands for.
-    fn admits(&self, name: &str) -> bool {
+    pub(crate) fn admits(&self, name: &str) -> bool {
         let name = name.to_lowercase();
         // Windows drops these when it saves the file.
         let name = name.trim_end_matches([' ', '.']);
@@ -52,7 +55,7 @@ impl NameRules {
             return Ok(());
         }
         Err(Error::Forbidden(format!(
-            "this account may not store a file with the name {name:?}"
+            "this account may not use a file with the name {name:?}"
         )))
     }
 }
@@ -100,6 +103,9 @@ impl UserFiles {
         command: &Command,
         conditions: &mut Vec<Condition>,
     ) -> Result<(), Error> {
+        if rules.is_strict {
+            self.check_old_names(rules, command, conditions).await?;
+        }
         match command {
             Command::Publish { files, .. } => {
                 for file in files {
@@ -119,6 +125,73 @@ impl UserFiles {
             // `check_command` admits no other command that names a file.
             _ => Ok(()),
         }
+    }
+
+    /// Checks the existing files that a command reads, changes or removes.
+    ///
+    /// It must not remove a directory with its contents, whose names nobody checks.
+    async fn check_old_names(
+        &self,
+        rules: &NameRules,
+        command: &Command,
+        conditions: &mut Vec<Condition>,
+    ) -> Result<(), Error> {
+        let (used, removed): (Vec<_>, Vec<_>) = match command {
+            Command::Move { moves: pairs, .. } | Command::Copy { copies: pairs, .. } => {
+                // An earlier move of the list may bring a directory, in which this one names a file.
+                let destinations: HashSet<_> = pairs.iter().map(|(_, to)| to).collect();
+                for (from, _) in pairs {
+                    self.pace().await?;
+                    if std::iter::successors(Some(from.clone()), TreePath::parent)
+                        .any(|path| destinations.contains(&path))
+                    {
+                        rules.check(from)?;
+                    }
+                }
+                let replaces = matches!(command, Command::Copy { replace: true, .. });
+                (
+                    pairs.iter().map(|(from, _)| from).collect(),
+                    destinations.into_iter().filter(|_| replaces).collect(),
+                )
+            }
+            Command::MoveOver { from, to } => (vec![from], vec![to]),
+            Command::Delete { paths, .. } => (Vec::new(), paths.iter().collect()),
+            Command::Remove { path, .. }
+            | Command::SetTime { path, .. }
+            | Command::SetProperties { path, .. } => (vec![path], Vec::new()),
+            _ => return Ok(()),
+        };
+        let paths = used
+            .into_iter()
+            .map(|path| (path, false))
+            .chain(removed.into_iter().map(|path| (path, true)));
+        for (path, is_removed) in paths {
+            self.pace().await?;
+            let row = self.visible_row(path)?;
+            match &row {
+                Some(Row::File(_)) => rules.check(path)?,
+                Some(Row::Dir(_)) if is_removed => {
+                    let text =
+                        "this account cannot delete or replace a whole directory; remove it by FTP or SFTP";
+                    return Err(Error::Forbidden(text.to_owned()));
+                }
+                Some(Row::Dir(_)) | None => {}
+            }
+            conditions.push(Condition::unchanged(path.clone(), row.as_ref()));
+        }
+        Ok(())
+    }
+
+    /// Returns the rules if they also apply to existing files. Such an account always has a view.
+    pub(crate) fn strict_name_rules(&self) -> Option<NameRules> {
+        self.view()
+            .and_then(|_| self.name_rules())
+            .filter(|rules| rules.is_strict)
+    }
+
+    /// Checks that the rules for names let the user read an existing file.
+    pub(crate) fn check_old_name(&self, path: &TreePath) -> Result<(), Error> {
+        self.strict_name_rules().map_or(Ok(()), |rules| rules.check(path))
     }
 
     /// Checks the destinations of moves or copies.
@@ -151,7 +224,11 @@ impl UserFiles {
     pub(crate) fn name_rules(&self) -> Option<NameRules> {
         let account = self.gate().account_of(self.grant())?;
         let restrictions = &account.restrictions;
-        NameRules::new(&restrictions.allowed_names, &restrictions.denied_names)
+        let rules = NameRules::new(&restrictions.allowed_names, &restrictions.denied_names)?;
+        Some(NameRules {
+            is_strict: restrictions.strict_names,
+            ..rules
+        })
     }
 }
 

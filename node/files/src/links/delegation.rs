@@ -96,7 +96,7 @@ impl Delegation {
                 association, account, ..
             } = self.creator;
             let name = (self.creator.access_key.as_str(), account);
-            present_creator(
+            let present = present_creator(
                 gate,
                 association,
                 name,
@@ -104,11 +104,21 @@ impl Delegation {
                 &self.paths,
                 self.link.as_ref(),
             )?;
+            check_same_view(&self.creator, &present)?;
             self.scopes
         };
         self.checked_ms.set(clock::now_ms());
         Ok(left)
     }
+}
+
+/// Ends a running request if its creator's folders or rights, which chose its files, have changed.
+pub(super) fn check_same_view(begun: &Principal, present: &Principal) -> Result<(), Error> {
+    if begun.view == present.view {
+        return Ok(());
+    }
+    let detail = "the rights of the link's creator have changed meanwhile: repeat the request";
+    Err(Error::Conflict(detail.to_owned()))
 }
 
 /// Returns the present rights of a creator, unless they or the signed link have ended.
@@ -145,7 +155,9 @@ impl Gate {
         };
         let share = OpenShare::find(self, Uuid::try_parse(&begun.id).unwrap_or_default())?;
         let directory = share.continue_upload(begun, &root)?;
-        let path = directory.join(&path.strip_prefix(&root).unwrap_or_default());
+        // A shared folder of the link's creator lies elsewhere, and does not move with the directory.
+        let below = path.strip_prefix(&root);
+        let path = below.map_or(path, |below| directory.join(&below));
         (info.root, info.path) = (directory.to_string(), path.to_string());
         info.link = Some(share.upload_link());
         Ok(Grant::Delegated(Box::new(Delegation {

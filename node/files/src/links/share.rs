@@ -12,6 +12,7 @@ use filegrid_tree::{Row, TreePath, lookup};
 use serde::Serialize;
 use uuid::Uuid;
 
+use super::delegation::check_same_view;
 use super::share_entries::{SharedEntries, mark_of, store_anchors};
 use super::signed::uploads_end_ms;
 use super::{Delegation, ShareSettings};
@@ -66,7 +67,7 @@ impl OpenShare {
         gate: &Gate,
         resource: Arc<Resource>,
         settings: ShareSettings,
-        entries: SharedEntries,
+        mut entries: SharedEntries,
     ) -> Result<Self, Error> {
         if !resource.enabled {
             return Err(ended(ErrorCode::LinkDisabled, "it is disabled"));
@@ -90,6 +91,9 @@ impl OpenShare {
             Error::Forbidden(_) => ended(ErrorCode::LinkRightsLost, "its creator has lost the right to it"),
             other => other,
         })?;
+        if let Some(view) = creator.view.as_ref().filter(|view| view.has_folders()) {
+            entries.name_as_in(view);
+        }
         let mut directory = None;
         if let ([path], [_]) = (paths.as_slice(), settings.paths.as_slice()) {
             let is_file = matches!(lookup(view.as_ref(), association, path)?, Some(Row::File(_)));
@@ -187,6 +191,7 @@ impl OpenShare {
     pub(super) fn check_current(&self, gate: &Gate, is_upload: bool, used: Scopes) -> Result<Scopes, Error> {
         let present = Self::find(gate, self.resource.id)?;
         present.check_begun((Some(self.password_mark()), self.until_ms()), self.entries.live())?;
+        check_same_view(&self.creator, &present.creator)?;
         let (old, new) = (&self.settings, &present.settings);
         if (used.has(Scope::FileRead) || used.has(Scope::FileList)) && !new.access.can_read() {
             return Err(ended(ErrorCode::LinkEnded, "it shows no files any more"));
@@ -252,7 +257,7 @@ impl UserFiles {
         self.require(Scope::ShareManage)?;
         let gate = self.gate();
         let (settings, mut entries) = SharedEntries::read(gate.store(), share, false)?;
-        let (paths, usage) = (entries.shown(&settings), usage_of(gate, share)?);
+        let (paths, usage) = (entries.shown(&settings, self), usage_of(gate, share)?);
         let rows = entries.take_rows(gate, share);
         if !rows.is_empty() {
             let (store, association) = (gate.store().clone(), share.association);

@@ -10,7 +10,7 @@ use filegrid_auth::Scope;
 use filegrid_base::error::Error;
 use filegrid_base::error_code::ErrorCode;
 use filegrid_base::fair_queue::{Party, Slice};
-use filegrid_common::registry::{Resource, ResourceKind};
+use filegrid_common::registry::{AccountView, Resource, ResourceKind};
 use filegrid_store::{Anchor, AnchorState, Store, forgotten_share_row};
 use filegrid_tree::{AssociationId, NAME_MAX_BYTES, Row, TreePath};
 use uuid::Uuid;
@@ -86,18 +86,29 @@ impl SharedEntries {
             rows,
         };
         if found.entries.len() > 1 {
-            found.aliases = found.find_aliases();
+            found.aliases = found.find_aliases(|_| None);
         }
         Ok((settings, found))
     }
 
-    fn find_aliases(&self) -> Vec<(TreePath, String)> {
-        let names: HashSet<_> = self.paths().filter_map(TreePath::name).collect();
+    /// Gives the shared folders of an account the names under which it sees them.
+    pub(super) fn name_as_in(&mut self, view: &AccountView) {
+        let folder_name = |path: &TreePath| view.places().find(|place| place.path == *path)?.name.name();
+        self.aliases = self.find_aliases(folder_name);
+    }
+
+    fn find_aliases<'a>(
+        &'a self,
+        folder_name: impl Fn(&TreePath) -> Option<&'a str>,
+    ) -> Vec<(TreePath, String)> {
+        let name_of = |path: &'a TreePath| folder_name(path).or_else(|| path.name());
+        let names: HashSet<_> = self.paths().filter_map(name_of).collect();
         let mut given = HashSet::new();
         let (mut seen, mut aliases) = (HashSet::new(), Vec::new());
         for path in self.distinct_paths() {
-            let name = path.name().unwrap_or_default();
+            let name = name_of(path).unwrap_or_default();
             if seen.insert(name) {
+                aliases.extend(folder_name(path).map(|name| (path.clone(), name.to_owned())));
                 continue;
             }
             // Visitors must be able to send the name back.
@@ -169,7 +180,24 @@ impl SharedEntries {
     }
 
     /// Returns the paths for the owner: those of the entries that are left, or else those of the settings.
-    pub(super) fn shown(&self, settings: &ShareSettings) -> Vec<String> {
+    pub(super) fn shown(&self, settings: &ShareSettings, files: &UserFiles) -> Vec<String> {
+        if files.folders().is_some() || !self.root.starts_with(files.root()) {
+            // The settings have paths of the tree, which this user must not learn.
+            let named = settings
+                .paths
+                .iter()
+                .map(|text| self.root.join(&TreePath::from_walk(text)));
+            let is_left = self.is_complete && self.live().next().is_some();
+            let paths: Vec<_> = if is_left {
+                self.paths().cloned().collect()
+            } else {
+                named.collect()
+            };
+            let shown = paths
+                .iter()
+                .filter_map(|path| files.path_below(files.root(), path));
+            return shown.map(|path| path.to_string()).collect();
+        }
         let entries = self.entries.iter().zip(&settings.paths);
         let shown = entries.filter_map(|((mark, found), text)| match found.as_ref().ok()? {
             path if mark_of(path) == *mark => Some(text.clone()),

@@ -175,7 +175,7 @@ impl ShareSettings {
             return refused("expected one directory, which takes the uploads");
         }
         let mut names = HashSet::new();
-        for text in &self.paths {
+        for (number, text) in (1..).zip(&self.paths) {
             let path = TreePath::parse(text).map_err(|error| Error::BadRequest(format!("paths: {error}")))?;
             if root.join(&path).text_bytes() > PATH_MAX_BYTES {
                 return Err(Error::BadRequest(PathError::TooLong.to_string()));
@@ -186,8 +186,9 @@ impl ShareSettings {
                 return refused("/ contains all others, so share it alone");
             }
             if !names.insert(name) {
+                // The text may be a path of the tree, which an account with folders must not see.
                 return refused(&format!(
-                    "another entry has the same last name as {text}, so share them apart"
+                    "entry {number} has the same last name as an earlier one, so share them apart"
                 ));
             }
         }

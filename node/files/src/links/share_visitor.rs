@@ -92,7 +92,11 @@ impl<'a> ShareVisitor<'a> {
         self.check_uses()?;
         let settings = &self.share.settings;
         let has_name = settings.access.can_read() && settings.paths.len() == 1;
-        let name = self.paths().next().and_then(TreePath::name).filter(|_| has_name);
+        let name = self
+            .paths()
+            .next()
+            .map(|path| self.name_of(path))
+            .filter(|name| has_name && !name.is_empty());
         let (usage, access) = (self.share.usage(self.files.gate())?, settings.access);
         let left = |max: Option<u64>, used, applies: bool| {
             max.filter(|_| applies).map(|max| max.saturating_sub(used))
@@ -251,7 +255,7 @@ impl<'a> ShareVisitor<'a> {
     /// Returns the path in the tree for a path of the visitor; `None` for the list of the shared entries.
     fn resolve(self, named: &TreePath) -> Result<Option<TreePath>, Error> {
         let path = match (&self.share.directory, named.names().next()) {
-            (Some(directory), _) => directory.join(named),
+            (Some(directory), _) => self.files.join(directory, named)?,
             (None, None) => return Ok(None),
             (None, Some(first)) => {
                 let shared = self
@@ -260,7 +264,8 @@ impl<'a> ShareVisitor<'a> {
                     .paths()
                     .find(|path| self.name_of(path) == first);
                 let below = named.strip_prefix(&TreePath::from_walk(first));
-                shared.ok_or_else(missing_entry)?.join(&below.unwrap_or_default())
+                self.files
+                    .join(shared.ok_or_else(missing_entry)?, &below.unwrap_or_default())?
             }
         };
         if path.text_bytes() > PATH_MAX_BYTES {

@@ -8,6 +8,7 @@ use filegrid_store::{UploadLink, ended_link_row, uses_forgotten_at};
 use filegrid_tree::TreePath;
 
 use super::Delegation;
+use crate::gate::parent_in;
 use crate::limits::TUS_UPLOAD_LIFETIME_MS;
 use crate::{Gate, Grant, UserFiles};
 
@@ -58,7 +59,7 @@ impl Gate {
         let mut delegation = Delegation::of_creator(self, creator, scope, paths.collect(), Some(upload))?;
         let first = delegation.paths.first().ok_or_else(missing_link)?;
         let is_directory = link.method == LinkMethod::Upload || *first == delegation.creator.root;
-        let parent = first.parent().filter(|_| !is_directory);
+        let parent = (!is_directory).then(|| parent_in(delegation.creator.view.as_deref(), first));
         delegation.creator.root = parent.unwrap_or_else(|| first.clone());
         Ok(Grant::Delegated(Box::new(delegation)))
     }
@@ -74,7 +75,7 @@ impl UserFiles {
         self.require(Scope::LinkCreate)?;
         let association = self.association();
         let facts = LinkId::unseal(secrets, association, id)?;
-        if !facts.root.starts_with(self.root()) {
+        if self.check_reach(&facts.root).is_err() {
             return Err(missing_link());
         }
         let until_ms = uploads_end_ms(facts.expires_at);

@@ -14,6 +14,7 @@ mod table;
 use filegrid_auth::Scope;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
+use filegrid_common::registry::Right;
 use filegrid_store::ChangeId;
 use filegrid_tree::{Command, Condition, Row, TreePath, lookup};
 use uuid::Uuid;
@@ -123,12 +124,20 @@ impl UserFiles {
     ) -> Result<(Lock, bool), Error> {
         self.require(Scope::FileCreate)?;
         let row = self.visible_row(path)?;
-        if self.is_write_only() && !matches!(row, Some(Row::File(_))) {
+        let is_own = matches!(&row, Some(Row::File(file)) if self.has_uploaded(file.version));
+        let is_new =
+            self.has_right(Right::List, path) && self.has_right(Right::Upload, path) && self.is_free(path)?;
+        if !is_own
+            && !is_new
+            && self
+                .view()
+                .is_some_and(|view| !view.rights_below(path.as_str()).has(Right::Overwrite))
+        {
             // It would keep others from files that it cannot change.
             let text = "this account can lock only the files that it has just uploaded";
             return Err(Error::Forbidden(text.to_owned()));
         }
-        let is_missing = row.is_none() && path != self.root();
+        let is_missing = row.is_none() && !self.always_exists(path);
         if is_missing {
             self.check_locks(path, LockedUse::Write, submitted).await?;
         }

@@ -13,6 +13,7 @@ use filegrid_base::budget::{Budget, Share};
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::error_code::ErrorCode;
+use filegrid_common::registry::AccountView;
 use filegrid_store::PinnedFile;
 use filegrid_tree::{Actor, AssociationId, TreePath};
 use parking_lot::Mutex;
@@ -52,6 +53,8 @@ struct Owner {
     actor: Actor,
     account: Option<u64>,
     root: TreePath,
+    /// Its files were collected with these rights.
+    view: Option<Arc<AccountView>>,
 }
 
 impl Owner {
@@ -61,6 +64,7 @@ impl Owner {
             actor: files.grant().actor(),
             account: files.account(),
             root: files.root().clone(),
+            view: files.grant().view().cloned(),
         }
     }
 }

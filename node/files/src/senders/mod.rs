@@ -295,7 +295,7 @@ impl UserFiles {
 
     /// Returns the recent uploads of the client; `None` unless it is a sender with a write-only account.
     pub(crate) fn recent_uploads(&self) -> Option<RecentUploads<'_>> {
-        let account = self.account().filter(|_| self.is_write_only());
+        let account = self.account().filter(|_| self.tracks_uploads());
         Some(RecentUploads {
             senders: self.senders(),
             association: self.association(),

@@ -128,7 +128,11 @@ impl<'a> Judge<'a> {
         // Who takes the expectation over must not learn more than its own change feed shows.
         let registry = self.context.registrar.current();
         let creator = filegrid_auth::creator_since_ms(&registry, resource.association, &resource.created_by);
-        let owner = (resource.association, creator);
+        let is_of_association = resource.created_by == filegrid_common::registry::ASSOCIATION_OWNER;
+        let owner = (
+            resource.association,
+            creator.or(is_of_association.then_some(resource.created_at)),
+        );
         let period = deadline - self.settings.within_ms() + 1..=until_ms;
         let mut tally = Tally::new(events, owner, &self.settings.wanted(&root), period)?;
         while tally.count() < self.settings.min_files && tally.step(events)? {

@@ -166,6 +166,9 @@ impl<'a> Flow<'a> {
     /// Returns the record of an event. Those who see the root of the flow see it.
     pub(super) fn event(&self, kind: ActivityKind, mut facts: Value) -> Vec<u8> {
         if let Some(facts) = facts.as_object_mut() {
+            facts
+                .entry("paths")
+                .or_insert_with(|| self.plan.local_paths("/**").into());
             facts.insert("flow".to_owned(), self.origin.actor.name().into());
             facts.insert(
                 "description".to_owned(),

@@ -268,6 +268,18 @@ impl FlowPlan {
         below.as_ref().unwrap_or(path).to_string()
     }
 
+    /// Returns patterns for the tree paths of a source and its results, for the `paths` of consumers.
+    pub(super) fn local_paths(&self, below: &str) -> Vec<String> {
+        let source = (!self.is_fetching()).then(|| self.shown_source(below));
+        let results = self
+            .settings
+            .to
+            .target
+            .is_none()
+            .then(|| format!("{}/**", self.shown(&self.to, true).trim_end_matches('/')));
+        source.into_iter().chain(results).collect()
+    }
+
     /// Returns the path of a source as the users of the flow see it.
     pub(super) fn shown_source(&self, below: &str) -> String {
         let from = self.shown(&self.from, !self.is_fetching());

@@ -279,6 +279,7 @@ impl<'a> StoredJob<'a> {
         facts["job"] = self.id.to_string().into();
         facts["source"] = json!(source);
         facts["target"] = json!(self.flow.plan.settings.target());
+        facts["paths"] = json!(self.flow.plan.local_paths(&self.job.path));
         facts
     }
 

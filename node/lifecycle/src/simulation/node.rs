@@ -242,6 +242,7 @@ fn open_registry(data: &Data) -> Arc<RegistryCache> {
             created_by: None,
         };
         let user = NewUser {
+            guards: None,
             access_key: USER.to_owned(),
             secret_hash: "$argon2id".to_owned(),
             scopes: Scopes::all(),

@@ -4,8 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use filegrid_base::error::Error;
-use filegrid_files::hide_root_in_text;
-use filegrid_tree::TreePath;
+use filegrid_files::PathMask;
 use futures::StreamExt as _;
 
 use super::super::flow_control::{Flow, Outlet};
@@ -18,7 +17,7 @@ pub(super) struct Pipe {
     requests: RequestReceiver,
     pub(super) outlet: Rc<Outlet>,
     flow: Arc<Flow>,
-    root: TreePath,
+    mask: PathMask,
     /// Received bytes, and how many of them were read.
     arrived: Option<(QueuedRequest, usize)>,
     /// True after a failure that did not end the transfer.
@@ -45,13 +44,13 @@ impl Pipe {
         requests: RequestReceiver,
         outlet: Rc<Outlet>,
         flow: Arc<Flow>,
-        root: TreePath,
+        mask: PathMask,
     ) -> Self {
         Self {
             requests,
             outlet,
             flow,
-            root,
+            mask,
             arrived: None,
             troubled: false,
         }
@@ -137,7 +136,7 @@ impl Pipe {
 
     /// Sends the reason of a failure. `fatal`: the transfer ends with it.
     pub(super) fn send_trouble(&self, text: &str, fatal: bool) {
-        let text = hide_root_in_text(text.to_owned(), &self.root);
+        let text = self.mask.hide_in_text(text.to_owned());
         let line = Line::Trouble { text, fatal };
         self.outlet.send(line.bytes().unwrap_or_default());
     }

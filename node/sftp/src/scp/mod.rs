@@ -17,7 +17,7 @@ use super::session::Session;
 /// Serves a channel until its end.
 pub(super) async fn serve(session: &mut Session, requests: RequestReceiver, scp: &Scp) {
     let (outlet, flow) = (Rc::clone(&session.outlet), Arc::clone(&session.flow));
-    let mut pipe = Pipe::new(requests, outlet, flow, session.files.root().clone());
+    let mut pipe = Pipe::new(requests, outlet, flow, session.files.path_mask());
     let done = match scp.way {
         Way::In => sink::sink(session, &mut pipe, scp).await,
         Way::Out => source::source(session, &mut pipe, scp).await,

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use filegrid_auth::client_limits::Direction;
 use filegrid_base::error::Error;
+use filegrid_files::UserFiles;
 use filegrid_tree::{Row, TreePath};
 
 use super::super::attributes::AttrChanges;
@@ -22,12 +23,12 @@ enum Place {
 }
 
 impl Place {
-    fn of(&self, name: &str) -> Result<TreePath, Error> {
+    fn of(&self, files: &UserFiles, name: &str) -> Result<TreePath, Error> {
         match self {
             Self::At(path) => Ok(path.clone()),
             Self::In(directory) => {
                 let name = TreePath::parse(name).map_err(|error| Error::BadRequest(error.to_string()))?;
-                Ok(directory.join(&name))
+                files.join(directory, &name)
             }
         }
     }
@@ -44,7 +45,7 @@ pub(super) async fn sink(session: &mut Session, pipe: &mut Pipe, scp: &Scp) -> R
             Ok(None | Some(Row::Dir(_)))
         )
     } else {
-        path == *session.files.root() || matches!(session.files.row(&path), Ok(Some(Row::Dir(_))))
+        session.files.always_exists(&path) || matches!(session.files.row(&path), Ok(Some(Row::Dir(_))))
     };
     if scp.into_directory && !is_directory {
         return Err(Stop::Say(format!("{path} is not a directory")));
@@ -65,7 +66,7 @@ pub(super) async fn sink(session: &mut Session, pipe: &mut Pipe, scp: &Scp) -> R
             }
             Line::File { size, name } => {
                 let place = places.last().ok_or(Stop::Silently)?;
-                let path = place.of(&name)?;
+                let path = place.of(&session.files, &name)?;
                 if matches!(place, Place::At(_)) {
                     // Only a directory may be created at a path that ends with `/`.
                     session.file_path(text)?;
@@ -76,7 +77,7 @@ pub(super) async fn sink(session: &mut Session, pipe: &mut Pipe, scp: &Scp) -> R
                 if !scp.recursive || places.len() > SCP_DEPTH_MAX_COUNT {
                     return Err(Stop::Say("no directory was expected here".to_owned()));
                 }
-                let path = places.last().ok_or(Stop::Silently)?.of(&name)?;
+                let path = places.last().ok_or(Stop::Silently)?.of(&session.files, &name)?;
                 let command = session.files.mkdir_command(&path, true);
                 session.files.change(command).await?;
                 time = None;

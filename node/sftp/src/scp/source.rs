@@ -2,7 +2,9 @@
 
 use std::ops::ControlFlow;
 
+use filegrid_auth::Scope;
 use filegrid_auth::client_limits::Direction;
+use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::limits::COLD_READ_BYTES;
 use filegrid_files::{DirWalk, Pattern};
@@ -28,7 +30,7 @@ pub(super) async fn source(session: &mut Session, pipe: &mut Pipe, scp: &Scp) ->
     if !pipe.answer().await? {
         return Err(Stop::Silently);
     }
-    if session.files.is_write_only() {
+    if !session.files.has(Scope::FileRead) {
         let reason = "this account cannot read files".to_owned();
         let path = scp.paths.first().and_then(|text| session.path(text).ok());
         session.note_refusal("download", &path.unwrap_or_default(), &reason);
@@ -73,7 +75,11 @@ async fn send_named(session: &Session, pipe: &mut Pipe, scp: &Scp, text: &str) -
         Ok(Some(Row::Dir(row))) => Some(row.id),
         _ => None,
     };
-    let (mut walk, mut is_found) = (session.files.walk(directory, Some(pattern))?, false);
+    let mut walk = match session.files.walk(&parent, directory, Some(pattern)) {
+        Ok(walk) => walk,
+        Err(error) => return pipe.refuse(error),
+    };
+    let mut is_found = false;
     while !walk.is_at_end() {
         let mut names = Vec::new();
         let add = &mut |name: &str, _: RowRef<'_>| {
@@ -83,7 +89,13 @@ async fn send_named(session: &Session, pipe: &mut Pipe, scp: &Scp, text: &str) -
         walk.step(add).await?;
         is_found |= !names.is_empty();
         for name in names {
-            send_all(session, pipe, scp, parent.join(&TreePath::from_walk(&name))).await?;
+            send_all(
+                session,
+                pipe,
+                scp,
+                session.files.join(&parent, &TreePath::from_walk(&name))?,
+            )
+            .await?;
         }
     }
     if is_found {
@@ -102,13 +114,24 @@ async fn send_all(session: &Session, pipe: &mut Pipe, scp: &Scp, path: TreePath)
             }
             Next::Path(path) => match session.files.row(&path) {
                 Ok(Some(Row::File(row))) => send_file(session, pipe, scp, path, row.mtime).await?,
-                Ok(Some(Row::Dir(row))) if scp.recursive && next.len() <= 2 * SCP_DEPTH_MAX_COUNT => {
-                    let name = path.name().unwrap_or("root").to_owned();
-                    if (!scp.times || send_line(pipe, &time(row.mtime)).await?)
+                Ok(row) if scp.recursive && next.len() <= 2 * SCP_DEPTH_MAX_COUNT => {
+                    let (directory, mtime) = match row {
+                        Some(Row::Dir(row)) => (Some(row.id), row.mtime),
+                        _ => (None, clock::now_ms()),
+                    };
+                    let walk = match session.files.walk(&path, directory, None) {
+                        Ok(walk) => walk,
+                        Err(error) => {
+                            pipe.refuse(error)?;
+                            continue;
+                        }
+                    };
+                    let name = session.files.name(&path).unwrap_or_else(|| "root".to_owned());
+                    if (!scp.times || send_line(pipe, &time(mtime)).await?)
                         && send_line(pipe, &Line::Directory { name }).await?
                     {
                         next.push(Next::End);
-                        next.push(Next::Rest(path, session.files.walk(Some(row.id), None)?));
+                        next.push(Next::Rest(path, walk));
                     }
                 }
                 Ok(_) => pipe.trouble(&format!("{} is not a regular file", session.shown(&path))),
@@ -118,12 +141,12 @@ async fn send_all(session: &Session, pipe: &mut Pipe, scp: &Scp, path: TreePath)
             Next::Rest(directory, mut walk) => {
                 let mut first = None;
                 walk.step(&mut |name, _| {
-                    first = Some(directory.join(&TreePath::from_walk(name)));
+                    first = Some(session.files.join(&directory, &TreePath::from_walk(name)));
                     ControlFlow::Break(())
                 })
                 .await?;
                 next.push(Next::Rest(directory, walk));
-                next.extend(first.map(Next::Path));
+                next.extend(first.transpose()?.map(Next::Path));
             }
         }
     }

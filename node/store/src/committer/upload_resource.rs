@@ -370,8 +370,7 @@ fn publish(info: &UploadInfo, content: FileContent) -> Command {
     let file = NewFile {
         base: if info.takes_free_name() {
             // The root of an upload by a share link is the directory of the link.
-            let fixed = TreePath::from_walk(&info.root).depth();
-            Precondition::Numbered { fixed }
+            Precondition::numbered_below(&TreePath::from_walk(&info.root), &path)
         } else if info.is_new {
             Precondition::Absent
         } else {

@@ -1,6 +1,6 @@
 // View of a directory: where it is, what one can do, and its entries.
 
-import { can, session } from "/web/api.js";
+import { can, canIn, session } from "/web/api.js";
 import { watchDirectory } from "./change_feed.js";
 import { announce, button, element, iconButton, isTyping } from "/web/dom.js";
 import { listenToDrags } from "./drag_and_drop.js";
@@ -216,14 +216,17 @@ export class FilesView {
   #operations(entries) {
     const { actions } = this;
     const [first] = entries;
+    const may = (/** @type {string} */ right) => canIn(right, this.directory);
+    const mayMove = can("file.rename") && (may("rename") || may("delete"));
+    const mayRead = entries.every(({ name }) => canIn("download", name ? join(this.directory, name) : this.directory));
     return [
-      can("file.read") && { icon: "download", label: t("download"), run: () => actions.download(entries) },
+      mayRead && { icon: "download", label: t("download"), run: () => actions.download(entries) },
       can("share.manage") && { icon: "link", label: t("share"), run: () => actions.share(entries) },
-      can("file.rename") && { icon: "move", label: t("move"), run: () => actions.move(entries) },
-      can("file.create") && can("file.read") && { icon: "copy", label: t("copy"), run: () => actions.copy(entries) },
-      can("file.rename") &&
+      mayMove && { icon: "move", label: t("move"), run: () => actions.move(entries) },
+      can("file.create") && mayRead && { icon: "copy", label: t("copy"), run: () => actions.copy(entries) },
+      may("rename") &&
         entries.length === 1 && { icon: "rename", label: t("rename"), keys: "F2", run: () => actions.rename(first) },
-      can("file.delete") && {
+      may("delete") && {
         icon: "bin",
         label: t("delete"),
         keys: t("deleteKey"),
@@ -255,12 +258,12 @@ export class FilesView {
     const history = can("history.read") && element("a", link, icon("history"));
     this.newBar = element("div", { class: "toolbar" }, this.newButtons, this.searchButton, this.count, history);
     this.selectedCount = element("span", { class: "count", role: "status" });
-    const operations = this.#operations([null]).map(({ icon: name, label }) =>
-      button(name, label, () => this.#operations(this.grid.selectedRows).find((one) => one.label === label).run(), {
+    const operations = this.#operations([{}]).map(({ icon: name, label }) =>
+      button(name, label, () => this.#operations(this.grid.selectedRows).find((one) => one.label === label)?.run(), {
         title: label,
       }),
     );
-    this.renameButton = operations.find(({ title }) => title === t("rename"));
+    this.operationButtons = operations;
     const clear = iconButton("close", t("clearSelection"), () => this.grid.clearSelection());
     this.selectionBar = element("div", { class: "toolbar selection" }, clear, this.selectedCount, operations);
     this.selectionBar.hidden = true;
@@ -284,7 +287,8 @@ export class FilesView {
     const bytes = this.grid.selectedRows.reduce((sum, { size }) => sum + size, 0);
     const size = element("span", { class: "wide-only" }, bytes > 0 ? ` · ${formatSize(bytes)}` : "");
     this.selectedCount.replaceChildren(t("selected", { count }), size);
-    if (this.renameButton) this.renameButton.hidden = count > 1;
+    const possible = this.#operations(this.grid.selectedRows).map(({ label }) => label);
+    for (const operation of this.operationButtons) operation.hidden = !possible.includes(operation.title);
   }
 
   #countText() {
@@ -293,10 +297,11 @@ export class FilesView {
   }
 
   #newButtons() {
-    if (!can("file.create")) {
-      const text = t(can("file.read") ? "readOnly" : "namesOnly");
+    if (!canIn("upload", this.directory)) {
+      const text = t(canIn("download", this.directory) ? "readOnly" : "namesOnly");
       return can("file.list") ? [element("span", { class: "soft" }, text)] : [];
     }
+    const canCreateFolder = canIn("list", this.directory) && canIn("mkdir", this.directory);
     const choose = (event) =>
       openMenu(event.currentTarget, [
         { icon: "upload", label: t("uploadFiles"), run: () => this.inputs[0].click() },
@@ -304,7 +309,7 @@ export class FilesView {
       ]);
     return [
       button("upload", t("upload"), choose, { class: "button main", "aria-haspopup": "menu" }),
-      can("file.list") && button("newFolder", t("newFolder"), () => this.actions.makeDirectory()),
+      canCreateFolder && button("newFolder", t("newFolder"), () => this.actions.makeDirectory()),
     ].filter(Boolean);
   }
 
@@ -317,9 +322,10 @@ export class FilesView {
     const isEmpty = state === "failed" || total === 0;
     this.grid.root.hidden = isEmpty;
     if (!isEmpty) return;
+    const kind = canIn("list", this.directory) ? "empty" : "uploadOnly";
     if (state === "failed") this.message = this.#failure(error);
     else if (filter) this.message = this.#notFound(filter);
-    else if (can("file.create")) this.message = this.#invitation("emptyTitle", "emptyText");
+    else if (canIn("upload", this.directory)) this.message = this.#invitation(`${kind}Title`, `${kind}Text`);
     else this.message = element("div", { class: "message" }, icon("folderOutline"), element("h2", {}, t("emptyTitle")));
     this.body.append(this.message);
   }
@@ -393,7 +399,7 @@ export class FilesView {
     }
     if (signal.aborted || readAddress().file !== name) return;
     if (entry?.type === "directory") return location.replace(addressOf(join(this.directory, name)));
-    if (entry && can("file.read")) return this.preview.show(this.directory, entry);
+    if (entry && canIn("download", this.directory)) return this.preview.show(this.directory, entry);
     showToast(problem ?? t(entry ? "reasonRight" : "fileGone", { name: visibleName(name) }), { isError: true });
     if (this.preview.isOpen) this.preview.close();
     else this.#leaveFile();
@@ -449,9 +455,9 @@ export class FilesView {
       Escape: () => this.grid.clearSelection(),
       "Ctrl+a": () => this.grid.selectAll(),
       "Ctrl+z": undoLast,
-      F2: () => can("file.rename") && targets.length === 1 && this.actions.rename(targets[0]),
+      F2: () => canIn("rename", this.directory) && targets.length === 1 && this.actions.rename(targets[0]),
       // A key that is held down would delete one neighbour after the other.
-      Delete: () => !event.repeat && can("file.delete") && targets.length > 0 && this.actions.remove(targets),
+      Delete: () => !event.repeat && canIn("delete", this.directory) && targets.length > 0 && this.actions.remove(targets),
       Backspace: () => this.directory !== "/" && (location.hash = addressOf(parentOf(this.directory))),
     }[key];
     if (!run) return;

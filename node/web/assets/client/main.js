@@ -1,6 +1,6 @@
 // Start of the web client: logs in, and follows the session that all tabs share. The views of files load meanwhile.
 
-import { connection, logIn, logInWithKeys, resumeSession, session } from "/web/api.js";
+import { call, connection, logIn, logInWithKeys, resumeSession, session } from "/web/api.js";
 import { reasonOf } from "/web/errors.js";
 import { loginPage, readProviders, takeSignOnResult } from "/web/login.js";
 import { language, t } from "/web/texts.js";
@@ -8,6 +8,18 @@ import { language, t } from "/web/texts.js";
 // This restores the address, so it comes before all that reads it.
 const signOnFailure = takeSignOnResult();
 const association = new URLSearchParams(location.search).get("association");
+
+// The token is a secret, and must not stay in the history of the browser.
+const invitation = new URLSearchParams(location.hash.slice(1)).get("invitation");
+if (invitation) history.replaceState(null, "", location.pathname + location.search);
+
+/**
+ * Adds the association of the address to a name that has none. A mail address has a dot after its last `@`.
+ * @param {string} name
+ */
+function loginOf(name) {
+  return association && !/@[^@.]*$/.test(name) ? `${name}@${association}` : name;
+}
 
 const SECRET = { autocomplete: "current-password", isSecret: true };
 /** @type {import("/web/login.js").Method[]} */
@@ -17,8 +29,8 @@ const METHODS = [
       { name: "username", label: "accountName", autocomplete: "username" },
       { name: "password", label: "password", ...SECRET },
     ],
-    logIn: ({ username, password, code }) =>
-      logIn(association && !username.includes("@") ? `${username}@${association}` : username, password, code),
+    logIn: ({ username, password, code }) => logIn(loginOf(username), password, code),
+    requestReset: (username) => call("POST", "/apiaccess/reset", { username: loginOf(username) }),
     wrongText: "wrongPassword",
     choiceText: "useAccount",
   },
@@ -51,7 +63,7 @@ let shownId = null;
  */
 let following;
 
-/** @param {{notice?: string, name?: string, error?: string}} options */
+/** @param {{notice?: string, name?: string, error?: string, logoutHref?: string}} options */
 function showLogin(options = {}) {
   shownId = null;
   document.title = `${t("logIn")} – filegrid`;
@@ -59,22 +71,33 @@ function showLogin(options = {}) {
   app.replaceChildren(loginPage({ ...texts, methods: METHODS, providers, loggedIn: showUser, ...options }));
 }
 
+/**
+ * Returns the function that builds the page of what the user must do first.
+ * @param {boolean} mustEnrol
+ */
+async function loadDutyPage(mustEnrol) {
+  if (mustEnrol) return (await import("./profile_totp.js")).enrolmentPage;
+  return (await import("./new_password.js")).mustChangePage;
+}
+
 /** Shows the page of `session.me`, unless it is shown already. */
 async function showUser() {
-  const { id, mustEnrol } = session.me;
+  const { id, mustEnrol, mustChangePassword, provider } = session.me;
   if (shownId === id) return;
   shownId = id;
   const files = await workspace;
   files?.closeWorkspace();
-  const enrolment = mustEnrol && (await import("./profile_totp.js").catch(() => null));
+  const hasDuty = mustEnrol || mustChangePassword;
+  const dutyPage = hasDuty && (await loadDutyPage(mustEnrol).catch(() => null));
   if (shownId !== id) return;
-  if (!files || (mustEnrol && !enrolment)) return showLogin({ notice: t("pageIsIncomplete") });
-  if (!enrolment) return files.openWorkspace(() => showLogin());
-  const enrolled = () => {
+  if (!files || (hasDuty && !dutyPage)) return showLogin({ notice: t("pageIsIncomplete") });
+  const logoutHref = provider && `/apiaccess/oidc/${encodeURIComponent(provider)}/logout`;
+  if (!dutyPage) return files.openWorkspace(() => showLogin({ logoutHref }));
+  const done = () => {
     shownId = null;
     showUser();
   };
-  app.replaceChildren(enrolment.enrolmentPage(enrolled, () => showLogin()));
+  app.replaceChildren(dutyPage(done, () => showLogin()));
 }
 
 /**
@@ -97,6 +120,7 @@ async function follow(isUnexpected) {
 async function start() {
   document.documentElement.lang = language;
   try {
+    if (invitation) return await (await import("./new_password.js")).showInvitation(app, invitation, showLogin);
     if (!(await resumeSession())) return showLogin({ error: signOnFailure });
   } catch (error) {
     return showLogin({ notice: reasonOf(error) });

@@ -9,14 +9,13 @@ import { listOf, run, section } from "./profile_parts.js";
 import { changeAccount } from "./sign_on.js";
 import { t } from "/web/texts.js";
 
-const PASSWORD_MIN_LENGTH = 8;
 const APP_PASSWORDS_MAX_COUNT = 10;
 
 /** @typedef {{id: string, name: string, createdAt: number, expiresAt: number | null}} AppPassword */
 
 /** @param {Record<string, string>} values */
 async function savePassword({ currentPassword, newPassword, repeated }) {
-  const count = PASSWORD_MIN_LENGTH;
+  const count = session.me.minPasswordLength;
   if ([...newPassword].length < count) throw new FieldError("newPassword", t("ownPasswordHint", { count }));
   if (repeated !== newPassword) throw new FieldError("repeated", t("ownPasswordsDiffer"));
   const body = { currentPassword, password: newPassword };
@@ -28,7 +27,7 @@ async function savePassword({ currentPassword, newPassword, repeated }) {
 
 async function changePassword() {
   const secret = { type: "password", isRequired: true };
-  const placeholder = t("ownPasswordLength", { count: PASSWORD_MIN_LENGTH });
+  const placeholder = t("ownPasswordLength", { count: session.me.minPasswordLength });
   const isSaved = await showForm(t("changeOwnPassword"), {
     text: t("changeOwnPasswordText"),
     fields: [

@@ -31,6 +31,7 @@ const GERMAN = {
   FilegridMirrorConflicts: "Konflikte eines Spiegels warten auf eine Entscheidung",
   FilegridFlowJobsBlocked: "Aufträge eines Ablaufs sind fehlgeschlagen oder ungewiss",
   FilegridFlowStuck: "ein Ablauf kann seine Dateien nicht finden oder nicht abschließen",
+  FilegridJobsStopped: "Aufgaben sind angehalten, weil ihr Besitzer ein Recht verloren hat",
   FilegridHistoryDropped: "ein Verlauf hat Ereignisse vorzeitig verworfen",
   FilegridUploadsUnconfirmed:
     "FTP-Uploads wurden nicht veröffentlicht: im Papierkorb nachsehen und PublishUnconfirmed für ihr Konto setzen",

@@ -50,6 +50,7 @@ const say = wordsOf("associations", {
   keepingFold: ["Bin and history", "Papierkorb und Verlauf"],
   binDays: ["Days in the bin", "Tage im Papierkorb"],
   binDaysHint: ["With 0, deleted files are gone at once.", "Bei 0 sind gelöschte Dateien sofort weg."],
+  minPasswordLength: ["Shortest new password", "Kürzestes neues Passwort"],
   historyDays: ["Days in the history", "Tage im Verlauf"],
   shortensBinText: [
     "Files that have been in the bin for longer are deleted for good.",
@@ -159,6 +160,7 @@ export const ASSOCIATIONS = {
     ...LIMITS.map((limit) => (QUOTAS.includes(limit.name) ? { ...limit, fold: undefined, isFormOnly: true } : limit)),
     !association && nodes.length > 1 && { name: "home", type: "choice", options: nodes.map(homeOption) },
     { name: "binDays", placeholder: String(BIN_DAYS_DEFAULT), isFormOnly: true, ...DAYS },
+    { name: "minPasswordLength", type: "number", min: 0, max: 64, isNarrow: true },
     { name: "historyDays", placeholder: String(HISTORY_DAYS_DEFAULT), ...DAYS },
     { name: "keepReplaced", type: "flag", fold: "keeping" },
     { name: "sharing", type: "flag", initial: true, fold: "web" },

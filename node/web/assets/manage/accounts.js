@@ -3,10 +3,13 @@
 import { meter } from "/web/dom.js";
 import { generatePassword } from "/web/form_controls.js";
 import { FieldError, showValues } from "/web/form_dialog.js";
-import { formatSize, visibleName } from "/web/format.js";
+import { formatSize, formatTime, visibleName } from "/web/format.js";
 import { twoLines } from "/web/table.js";
 import { showToast } from "/web/toasts.js";
+import { appPasswordsSection, invite, inviteAction } from "./account_logins.js";
+import { roleOf, roleSetting, withRole } from "./account_roles.js";
 import { DESCRIPTION, LIMITS, expiryStateOf } from "./common_settings.js";
+import { folderRightsSettings, withRootRights } from "./folders.js";
 import { wordsOf } from "./resource_words.js";
 import { accountScopesSetting } from "./scopes.js";
 import { code, confirm } from "./view_parts.js";
@@ -29,8 +32,8 @@ const say = wordsOf("accounts", {
   ],
   username: ["Name", "Name"],
   usernameFault: [
-    "Use up to 128 characters, without “@”.",
-    "Verwenden Sie bis zu 128 Zeichen, ohne „@“.",
+    "Use up to 128 characters. Only a mail address may contain “@”.",
+    "Verwenden Sie bis zu 128 Zeichen. Nur eine Mailadresse darf „@“ enthalten.",
   ],
   usernameTaken: ["Another account has this name.", "Ein anderes Konto hat diesen Namen."],
   chroot: ["Folder", "Ordner"],
@@ -40,14 +43,27 @@ const say = wordsOf("accounts", {
   ],
   password: ["Password", "Passwort"],
   passwordFault: [
-    "This password is too long, or has a control character.",
-    "Dieses Passwort ist zu lang oder enthält ein Steuerzeichen.",
+    "This password is too short for your organisation, too long, or has a control character.",
+    "Dieses Passwort ist für Ihre Organisation zu kurz, zu lang oder enthält ein Steuerzeichen.",
   ],
   passwordIsShort: ["Use at least 8 characters.", "Verwenden Sie mindestens 8 Zeichen."],
   needsSecret: [
     "An account needs a password or an SSH key.",
     "Ein Konto braucht ein Passwort oder einen SSH-Schlüssel.",
   ],
+  email: ["Mail address", "Mailadresse"],
+  emailHint: ["For invitations and forgotten passwords.", "Für Einladungen und vergessene Passwörter."],
+  emailFault: ["Enter one address, such as anna@example.com.", "Geben Sie eine Adresse wie anna@example.com ein."],
+  awaitInvitation: ["Send an invitation instead", "Stattdessen eine Einladung senden"],
+  mustChangePassword: ["Must set a new password at the next login", "Muss beim nächsten Anmelden das Passwort ändern"],
+  foldersFault: [
+    "Each folder needs its own name and its own directory, within your rights.",
+    "Jeder Ordner braucht einen eigenen Namen und ein eigenes Verzeichnis, im Rahmen Ihrer Rechte.",
+  ],
+  folderCount: ["{count} folder|{count} folders", "{count} Ordner|{count} Ordner"],
+  ownRights: ["Single rights", "Einzelne Rechte"],
+  lastLogin: ["Last login", "Letzte Anmeldung"],
+  strictNames: ["Also for downloads and deletions", "Auch beim Herunterladen und Löschen"],
   loginFold: ["SSH keys and second factor", "SSH-Schlüssel und zweiter Faktor"],
   rsaKey: ["SSH public keys", "Öffentliche SSH-Schlüssel"],
   rsaKeyPlaceholder: ["ssh-ed25519 AAAA…", "ssh-ed25519 AAAA…"],
@@ -178,11 +194,22 @@ function usageOf({ usage, maxBytes }) {
   return [say("partOf", { part: formatSize(used), whole: formatSize(maxBytes) }), meter(used, maxBytes, say("stored"))];
 }
 
+/** @param {Item} account */
+function rightsOf({ accessRights, rights, folders, scopes }) {
+  const parts = [
+    say(rights ? "ownRights" : `accessRights_${accessRights}`),
+    folders && say("folderCount", { count: folders.length }),
+    scopes && say("administrator"),
+  ];
+  return parts.filter(Boolean).join(", ");
+}
+
 /**
  * Proposes a folder of its own. The name of an account may have characters that would lead to another one.
  * @param {Values} values
  */
-function ownFolder({ username }) {
+function ownFolder({ username, role }) {
+  if (roleOf({ role }).chroot) return "/";
   return username ? `/${username.replace(/[/\\]|^\.+$/g, "_")}` : "";
 }
 
@@ -199,6 +226,7 @@ async function resetTotp(account, at) {
 /** @type {import("./resource_types.js").Resource} */
 export const ACCOUNTS = {
   name: "accounts",
+  hasDependents: true,
   say,
   nameOf: ({ username }) => username,
   noteOf: ({ description }) => description,
@@ -207,23 +235,32 @@ export const ACCOUNTS = {
     {
       label: say("chroot"),
       kind: "wide",
-      show: ({ chroot, accessRights, scopes }) =>
-        twoLines(chroot, say(`accessRights_${accessRights}`) + (scopes ? `, ${say("administrator")}` : "")),
+      show: (account) => twoLines(account.chroot, rightsOf(account)),
     },
     { label: say("stored"), show: usageOf },
   ],
   settings: ({ site }, account) => [
+    !account && roleSetting(site),
     { name: "username", isRequired: true, isNarrow: true, isFormOnly: true },
-    { name: "accessRights", choices: ["RW", "RO", "WO"], initial: "RW", isNarrow: true },
+    {
+      name: "accessRights",
+      choices: ["RW", "RO", "WO"],
+      initial: "RW",
+      isNarrow: true,
+      follow: account ? undefined : (values) => roleOf(values).accessRights,
+    },
     { name: "chroot", isRequired: true, fault: "pathFault", follow: account ? undefined : ownFolder },
     {
       name: "password",
       type: "secret",
       initial: generatePassword(),
       isSecret: true,
-      isShown: ({ removePassword }) => !removePassword,
+      isShown: ({ removePassword, awaitInvitation }) => !removePassword && !awaitInvitation,
     },
+    !account && { name: "awaitInvitation", type: "flag" },
+    { name: "email" },
     DESCRIPTION,
+    ...folderRightsSettings(() => !account?.provider),
     {
       name: "rsaKey",
       type: "lines",
@@ -234,7 +271,13 @@ export const ACCOUNTS = {
       ...(account && !("rsaKey" in account) && { isSecret: true, hint: say("unseenKeysHint") }),
     },
     account && { name: "removePassword", type: "flag", fold: "login", isShown: ({ rsaKey }) => rsaKey },
-    { name: "selfService", type: "flag", fold: "login" },
+    {
+      name: "selfService",
+      type: "flag",
+      fold: "login",
+      follow: account ? undefined : (values) => Boolean(roleOf(values).scopes) || values.awaitInvitation,
+    },
+    { name: "mustChangePassword", type: "flag", fold: "login" },
     { name: "requireTotp", type: "flag", fold: "login" },
     { name: "requireKeyAndPassword", type: "flag", fold: "login" },
     {
@@ -248,6 +291,7 @@ export const ACCOUNTS = {
     { name: "protocols", type: "flags", choices: PROTOCOLS, fold: "restrictions" },
     { name: "allowedNames", type: "list", fault: "namesFault", fold: "restrictions" },
     { name: "deniedNames", type: "list", fault: "namesFault", fold: "restrictions" },
+    { name: "strictNames", type: "flag", fold: "restrictions" },
     ...LIMITS,
     { name: "createParents", type: "flag", fold: "clients" },
     { name: "publishUnconfirmed", type: "flag", fold: "clients" },
@@ -255,7 +299,10 @@ export const ACCOUNTS = {
     { name: "allowSha1", type: "flag", fold: "clients" },
     ...accountScopesSetting(site, account),
   ],
-  prepare: ({ removePassword, ...body }) => {
+  prepare: ({ removePassword, ...plain }, values, account, site) => {
+    const body = withRole(withRootRights(plain, values), site);
+    // The server would otherwise cap the folders, which the form shows unchanged.
+    if (body.accessRights && values.folders && account?.folders && !("folders" in body)) body.folders = account.folders;
     if (body.password && [...body.password].length < PASSWORD_MIN_LENGTH) {
       throw new FieldError("password", say("passwordIsShort"));
     }
@@ -267,6 +314,7 @@ export const ACCOUNTS = {
   ],
   facts: (account) => [
     [say("login"), code(account.login)],
+    account.lastLoginAt && [say("lastLogin"), formatTime(account.lastLoginAt)],
     account.usage && [say("stored"), usageOf(account)],
     account.hasTotp && [say("secondFactor"), say("isSetUp")],
     account.provider && [say("provider"), say("yes")],
@@ -278,9 +326,15 @@ export const ACCOUNTS = {
     return [
       history && { icon: "history", label: say("history"), ...reading, run: () => location.assign(history) },
       { icon: "link", label: say("card"), ...reading, run: () => showCard(account, at) },
+      inviteAction(account, at),
       canReset && { icon: "key", label: say("resetTotp"), run: () => resetTotp(account, at) },
     ];
   },
-  created: (account, at, { password }) => showCard(account, at, password),
+  sections: (id, at) => (at.site.canGrant?.("ftpaccount.get") ? [appPasswordsSection(id, at)] : []),
+  staysInList: true,
+  created: async (account, at, { password, awaitInvitation }) => {
+    if (awaitInvitation) await at.run(() => invite(account, at));
+    return showCard(account, at, password);
+  },
   changed: async ({ id }, at, { password }) => password && showCard(await at.requests.get(id), at, password),
 };

@@ -74,6 +74,7 @@ const furtherScopesOf = (key) => splitScopes(key.scopes).filter((scope) => !FILE
 /** @type {import("./resource_types.js").Resource} */
 export const API_KEYS = {
   name: "users",
+  hasDependents: true,
   say,
   nameOf: ({ description, accessKey }) => description || accessKey,
   noteOf: ({ description, accessKey }) => description && code(accessKey),

@@ -54,6 +54,7 @@ async function getAccount(id) {
  * @type {Partial<Site>}
  */
 const ACCOUNT_SITE = {
+  itemsRoute: "/ftpaccounts/id",
   allows: (verb) => can(`ftpaccount.${verb}`),
   requests: {
     list: listAccounts,

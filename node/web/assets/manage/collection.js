@@ -4,6 +4,7 @@ import { call, readPages } from "/web/api.js";
 import { FieldError, showForm } from "/web/form_dialog.js";
 import { visibleName } from "/web/format.js";
 import { showToast } from "/web/toasts.js";
+import { confirmWithDependents } from "./dependents.js";
 import { explainFault, placeFault } from "./resource_faults.js";
 import { bodyOf, fieldOf } from "./resource_settings.js";
 import { common } from "./resource_words.js";
@@ -42,7 +43,7 @@ export class Collection {
 
   /** @param {string} id */
   routeOf(id) {
-    return `${this.site.route}/${encodeURIComponent(id)}`;
+    return `${this.site.itemsRoute ?? this.site.route}/${encodeURIComponent(id)}`;
   }
 
   /** @param {Item} item */
@@ -131,7 +132,7 @@ export class Collection {
     /** @type {(values: Values, changed: Values) => Promise<unknown>} */
     const save = async (values, changed) => {
       const plain = bodyOf(settings, values, changed, item);
-      const body = prepare?.(plain, values, item) ?? plain;
+      const body = prepare?.(plain, values, item, this.site) ?? plain;
       const isWanted = await this.#accepts({ ...item, ...body }, common("save"), item);
       if (!isWanted) throw new FieldError("", common("notSaved"));
       try {
@@ -170,11 +171,23 @@ export class Collection {
     await this.resource.changed?.({ ...item, ...saved.body }, this, saved.body);
   }
 
+  /**
+   * Returns true if the user wants to disable or delete an item.
+   * @param {Item} item
+   * @param {string} title
+   * @param {"disable" | "delete"} verb
+   */
+  #confirmEnd(item, title, verb) {
+    const { say, hasDependents } = this.resource;
+    const texts = /** @type {const} */ ([title, say(`${verb}Text`), verb === "delete" ? common(verb) : say(verb)]);
+    return hasDependents ? confirmWithDependents(this.routeOf(item.id), ...texts) : confirm(...texts);
+  }
+
   /** @param {Item} item */
   async #toggle(item) {
     const { say } = this.resource;
     const title = common("disableTitle", { what: common("quoted", { name: this.nameOf(item) }) });
-    if (item.enabled && say.has("disableText") && !(await confirm(title, say("disableText"), say("disable")))) return;
+    if (item.enabled && say.has("disableText") && !(await this.#confirmEnd(item, title, "disable"))) return;
     if (!item.enabled && !(await this.#accepts({ ...item, enabled: true }, say("enable")))) return;
     await this.requests.change(item.id, { enabled: !item.enabled });
   }
@@ -182,7 +195,7 @@ export class Collection {
   /** @param {Item} item */
   async #remove(item) {
     const what = common("quoted", { name: this.nameOf(item) });
-    if (!(await confirm(common("deleteTitle", { what }), this.resource.say("deleteText"), common("delete")))) return;
+    if (!(await this.#confirmEnd(item, common("deleteTitle", { what }), "delete"))) return;
     await this.requests.remove(item.id);
     const { href, backHref } = this.site;
     if (href && location.hash === `${href}/${item.id}`) location.replace(backHref ?? href);

@@ -21,6 +21,7 @@ const TYPES = {
   "flow.uncertain": ["Job uncertain", "Auftrag ungewiss", "warn"],
   "flow.stopped": ["Flow stopped", "Ablauf angehalten", "bad"],
   "flow.stuck": ["Flow stuck", "Ablauf hängt", "bad"],
+  "job.stopped": ["Stopped without an owner", "Ohne Besitzer angehalten", "bad"],
   "expectation.missed": ["Deadline missed", "Frist verpasst", "bad"],
   "expectation.recovered": ["Late files came", "Dateien nachgeliefert", "good"],
   "quota.reached": ["Quota reached", "Kontingent erreicht", "warn"],

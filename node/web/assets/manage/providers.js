@@ -1,9 +1,12 @@
 // Description of the providers of single sign-on, for the web client and for the console.
 
 import { call } from "/web/api.js";
+import { choose } from "/web/dialogs.js";
 import { element } from "/web/dom.js";
 import { FieldError, showValues } from "/web/form_dialog.js";
 import { visibleName } from "/web/format.js";
+import { LIMITS } from "./common_settings.js";
+import { folderRightsSettings, withRootRights } from "./folders.js";
 import { wordsOf } from "./resource_words.js";
 import { rowsControl } from "./rows_control.js";
 import { accountScopesSetting } from "./scopes.js";
@@ -57,6 +60,12 @@ const say = wordsOf("providers", {
   redirectUri: ["Redirect URI", "Redirect-URI"],
   loginUrl: ["Link for logging in", "Link zur Anmeldung"],
   registerText: ["Register this address at the provider.", "Tragen Sie diese Adresse beim Anbieter ein."],
+  accessRights_none: ["Only add folders", "Nur Ordner hinzufügen"],
+  keepAccounts: ["Keep the accounts", "Konten behalten"],
+  keepAccountsText: [
+    "The issuer has changed. Is it the same provider with the same people? Only then may they keep their accounts.",
+    "Der Aussteller ist neu. Ist es derselbe Anbieter mit denselben Personen? Nur dann behalten sie ihre Konten.",
+  ],
   incomplete: ["Not usable", "Nicht nutzbar"],
   needsExternalUrl: [
     "The operator must first set external_url for this server.",
@@ -70,18 +79,29 @@ const RULES_MAX_COUNT = 100;
 function ruleSettings(site, rule) {
   const group = { name: "group", isRequired: true, isNarrow: true };
   if (site.isOperator) return [group, { name: "role", choices: ["viewer", "operator"], isNarrow: true }];
+  const admits = (/** @type {Item} */ { accessRights }) => accessRights !== "none";
+  const hint = say("personHint", { name: "{name}" });
   return [
     group,
-    { name: "accessRights", choices: ["RW", "RO", "WO"], isNarrow: true },
-    { name: "chroot", isRequired: true, initial: "/home/{name}", hint: say("personHint", { name: "{name}" }) },
+    {
+      name: "accessRights",
+      choices: ["RW", "RO", "WO", "none"],
+      isNarrow: true,
+      toForm: ({ accessRights, chroot }) => accessRights ?? (chroot ? "RW" : "none"),
+      toApi: (value) => (value === "none" ? null : value),
+    },
+    { name: "chroot", isRequired: true, initial: "/home/{name}", hint, isShown: admits },
+    ...folderRightsSettings(),
+    ...LIMITS.map((setting) => ({ ...setting, isShown: admits })),
     ...accountScopesSetting(site, rule),
   ];
 }
 
 /** @param {Item} rule */
-function ruleText({ group, role, accessRights, chroot, scopes }) {
-  const rights = role ? [say(`role_${role}`)] : [say(`accessRights_${accessRights}`), chroot];
-  const text = [...rights, ...(scopes ? [say("administrator")] : [])].join(", ");
+function ruleText({ group, role, accessRights, chroot, folders = [], scopes }) {
+  const rights = role ? [say(`role_${role}`)] : [accessRights && say(`accessRights_${accessRights}`), chroot];
+  const names = folders.map((/** @type {Item} */ { name }) => `+ ${name}`);
+  const text = [...rights, ...names, scopes && say("administrator")].filter(Boolean).join(", ");
   return element("div", {}, visibleName(`${group}: ${text}`));
 }
 
@@ -108,7 +128,7 @@ export const PROVIDERS = {
     site.isOperator && { name: "consoleUrl", isRequired: true, initial: location.origin },
     {
       name: "rules",
-      control: rowsControl((rule) => ruleSettings(site, rule), say, RULES_MAX_COUNT),
+      control: rowsControl((rule) => ruleSettings(site, rule), say, RULES_MAX_COUNT, withRootRights),
       initial: [undefined],
       show: (rules) => rules.map(ruleText),
     },
@@ -127,6 +147,11 @@ export const PROVIDERS = {
     return [{ icon: "check", label: say("test"), isMain: true, run }];
   },
   sections: () => [],
+  changed: async (provider, at, { issuer }) => {
+    const choice = { label: say("keepAccounts"), value: true };
+    if (!issuer || at.site.isOperator || !(await choose(`${choice.label}?`, say("keepAccountsText"), [choice]))) return;
+    await call("POST", `${at.routeOf(provider.id)}/keep-accounts`);
+  },
   created: ({ redirectUri }) =>
     redirectUri && showValues(say("redirectUri"), say("registerText"), [[say("redirectUri"), redirectUri]]),
 };

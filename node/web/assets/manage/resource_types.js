@@ -55,11 +55,13 @@
  * @property {(item: Item, at: Collection) => string} nameOf
  * @property {(item: Item, at: Collection) => any} [noteOf] Returns the line below the name.
  * @property {(item: Item) => State | undefined} [stateOf] Returns the state of an enabled item, if not "active".
+ * @property {boolean} [hasDependents] Its items are users, whose jobs stop with them.
+ * @property {boolean} [staysInList] The details of a new item do not open, although it has `sections`.
  * @property {boolean} [hasNoState] Its items are never disabled, and never fail.
  * @property {(item: Item) => boolean} [isFixed] Returns true if the user cannot change an item.
  * @property {(at: Collection) => Column[]} columns Those after the name and the state.
  * @property {(at: Collection, item?: Item) => (Setting | false | undefined)[]} settings Without `item` for a new one.
- * @property {(body: Values, values: Values, item?: Item) => Values} [prepare] Completes the body of a request.
+ * @property {(body: Values, values: Values, item: Item | undefined, site: Site) => Values} [prepare] Completes a body.
  * @property {(item: Item) => string | false} [warningOf] Returns what saving or enabling an item may destroy.
  * @property {(before: Item, after: Item, at: Collection) => string | false} [lossOf] Returns what a change may destroy.
  * @property {Fault[]} [faults] Errors for which it has texts of its own.
@@ -83,6 +85,7 @@
  * Place at which a page shows a resource.
  * @typedef {object} Site
  * @property {string} route Route of the list, such as `/admin/targets`.
+ * @property {string} [itemsRoute] Route to which requests for one item append `/ID`, if that is not `route`.
  * @property {string} [href] Address of the list, to which details append `/ID`. Without it, names are no links.
  * @property {string} [backHref] Address to which the details return, if that is not `href`.
  * @property {boolean} [isOperator] The routes are those of `/admin`.

@@ -49,7 +49,8 @@ function listOf(at, buttonClass) {
     const address = location.hash;
     const item = await at.add();
     // The sections show whether the new item works.
-    if (item && resource.sections && site.href && location.hash === address) location.hash = hrefOf(item);
+    const opens = resource.sections && !resource.staysInList;
+    if (item && opens && site.href && location.hash === address) location.hash = hrefOf(item);
   };
   const filter = table.filterField((/** @type {Item} */ item) => [
     at.nameOf(item),

@@ -115,6 +115,8 @@ export const common = register("resource", {
     "Enter up to 64 addresses or networks, such as 192.0.2.7 or 10.0.0.0/8.",
     "Geben Sie bis zu 64 Adressen oder Netze ein, etwa 192.0.2.7 oder 10.0.0.0/8.",
   ],
+  theAssociation: ["The organisation", "Die Organisation"],
+  foldersFold: ["Folders and single rights", "Ordner und einzelne Rechte"],
   accessRights: ["Rights", "Rechte"],
   accessRights_RW: ["Read and write", "Lesen und schreiben"],
   accessRights_RO: ["Read only", "Nur lesen"],

@@ -100,7 +100,7 @@ export function accountScopesSetting(site, account) {
       fold: "scopes",
       options,
       keepsEmpty: true,
-      isShown: ({ accessRights }) => accessRights !== "WO",
+      isShown: ({ accessRights }) => accessRights !== "WO" && accessRights !== "none",
       toForm: ({ scopes }) => splitScopes(scopes),
       toApi: (scopes) => scopes.join(" "),
     },

@@ -68,6 +68,7 @@ export function banners() {
  * @param {string} author
  */
 export function authorName(author) {
+  if (author === "association") return common("theAssociation");
   return author.replace(/#\d+$/, "");
 }
 

@@ -179,6 +179,25 @@ export function can(scope) {
   return session.scopes.has(scope);
 }
 
+/** @type {Record<string, string>} */
+const RIGHT_SCOPES = { list: "file.list", download: "file.read", delete: "file.delete", rename: "file.rename" };
+/** @type {Record<string, string[]>} */
+const NAMED_RIGHTS = { RO: ["list", "download"], WO: ["upload", "mkdir"] };
+
+/**
+ * Returns true if the user has one of the seven rights in a directory. It only decides what a page offers.
+ * @param {string} right
+ * @param {string} directory
+ */
+export function canIn(right, directory) {
+  /** @type {{name: string, rights: string[]}[]} */
+  const folders = session.me?.folders ?? [];
+  const above = folders.filter(({ name }) => `${directory}/`.startsWith(`/${name}/`));
+  const [folder] = above.sort((first, second) => second.name.length - first.name.length);
+  const rights = folder?.rights ?? session.me?.rights ?? NAMED_RIGHTS[session.me?.accessRights];
+  return can(RIGHT_SCOPES[right] ?? "file.create") && (rights?.includes(right) ?? true);
+}
+
 export async function logOut() {
   const headers = authorization();
   useSession(null);

@@ -21,7 +21,7 @@ addTexts({ generateSecret: ["Generate", "Erzeugen"] });
  * @property {boolean} [isNarrow]
  * @property {boolean} [isRequired]
  * @property {(values: Values) => unknown} [isShown]
- * @property {(values: Values) => string} [follow] Proposes a text from other values, until the user types one.
+ * @property {(values: Values) => any} [follow] Proposes a value from other ones, until the user enters one.
  * @property {any[]} [options] Choices, each `[value, label, hint]`.
  * @property {number} [min]
  * @property {number} [max]
@@ -32,8 +32,10 @@ addTexts({ generateSecret: ["Generate", "Erzeugen"] });
 
 /**
  * Builds the `node` of a field, whose input gets the attributes in `shared`. A `fieldset` brings its own label.
- * `check` marks the faults that the browser does not find, and returns false if there are any.
- * @typedef {(field: Field, shared: Values) => {node: HTMLElement, read: () => any, check?: () => boolean}} Control
+ * `check` marks the faults that the browser does not find, and returns false if there are any. `write` sets a value
+ * that is not the text of the node.
+ * @typedef {{node: HTMLElement, read: () => any, write?: (value: any) => void, check?: () => boolean}} BuiltControl
+ * @typedef {(field: Field, shared: Values) => BuiltControl} Control
  */
 
 const SIZE_UNITS = Object.entries({ KB: 1e3, MB: 1e6, GB: 1e9, TB: 1e12 });
@@ -149,10 +151,11 @@ export const CONTROLS = {
       element("option", { selected: one === value, value: one === null ? "" : null }, label),
     );
     const select = element("select", { ...shared, required: isRequired }, nodes);
-    return { node: select, read: () => options[select.selectedIndex]?.[0] };
+    const write = (/** @type {any} */ chosen) => (select.selectedIndex = options.findIndex(([one]) => one === chosen));
+    return { node: select, read: () => options[select.selectedIndex]?.[0], write };
   },
   flag: ({ value }, shared) => {
     const input = element("input", { ...shared, type: "checkbox", checked: Boolean(value) });
-    return { node: input, read: () => input.checked };
+    return { node: input, read: () => input.checked, write: (isSet) => (input.checked = Boolean(isSet)) };
   },
 };

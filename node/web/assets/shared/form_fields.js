@@ -69,7 +69,10 @@ class FormField {
   update(values) {
     const { isShown, follow } = this.field;
     this.root.hidden = isShown ? !isShown(values) : false;
-    if (follow && !this.#isEdited) /** @type {HTMLInputElement} */ (this.control.node).value = follow(values);
+    if (!follow || this.#isEdited) return;
+    const { node, write } = this.control;
+    if (write) write(follow(values));
+    else /** @type {HTMLInputElement} */ (node).value = follow(values);
   }
 
   /**

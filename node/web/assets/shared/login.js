@@ -26,6 +26,16 @@ addTexts({
   useAppCode: ["Use the app", "App verwenden"],
   wrongCode: ["This code is wrong, or was used already.", "Dieser Code ist falsch oder wurde schon verwendet."],
   forgotPassword: ["Forgot your password?", "Passwort vergessen?"],
+  resetText: [
+    "Enter your account. If it has a mail address, you get a link for a new password.",
+    "Geben Sie Ihr Konto ein. Hat es eine Mailadresse, erhalten Sie einen Link für ein neues Passwort.",
+  ],
+  sendReset: ["Send the link", "Link senden"],
+  resetIsSent: [
+    "If the account has a mail address, a link is on its way. It works for an hour.",
+    "Hat das Konto eine Mailadresse, ist ein Link unterwegs. Er gilt eine Stunde.",
+  ],
+  logOutAtProvider: ["Log out at your provider too", "Auch beim Anbieter abmelden"],
   forgotText: [
     "Ask whoever gave you this account to set a new password. Your files stay as they are.",
     "Bitten Sie die Person, von der Sie das Konto haben, um ein neues Passwort. Ihre Dateien bleiben erhalten.",
@@ -49,6 +59,7 @@ const RECOVERY_CODE = { name: "code", label: "recoveryCode" };
  * @typedef {object} Method Way to log in.
  * @property {Field[]} fields
  * @property {(values: any) => Promise<unknown>} logIn Is called again with `code` if the server asks for one.
+ * @property {(username: string) => Promise<unknown>} [requestReset]
  * @property {string} wrongText
  * @property {string} [choiceText]
  * @property {string} [text] Key of a text that replaces that of the page.
@@ -124,16 +135,17 @@ function fieldOf({ name, label, autocomplete = "off", isSecret, placeholder, inp
  * @param {Record<string, string>} known Values that are filled in.
  * @param {string} wrongText
  * @param {(values: Record<string, string>) => Promise<unknown>} send
+ * @param {string} [action] Key of the text on its button.
  */
-function formOf(fields, known, wrongText, send) {
+export function formOf(fields, known, wrongText, send, action = "logIn") {
   const error = element("p", { class: "field-error", id: "login-error", role: "alert" });
-  const submit = element("button", { class: "button main" }, t("logIn"));
+  const submit = element("button", { class: "button main" }, t(action));
   const onsubmit = async (/** @type {Event} */ event) => {
     event.preventDefault();
     /** @type {HTMLInputElement[]} */
     const inputs = [...form.querySelectorAll("input")];
     // A password may begin or end with a space.
-    const values = inputs.map(({ name, value }) => [name, name === "password" ? value : value.trim()]);
+    const values = inputs.map(({ name, value }) => [name, /password$/i.test(name) ? value : value.trim()]);
     error.replaceChildren();
     submit.disabled = true;
     try {
@@ -193,8 +205,9 @@ export function showStep(page, title, ...parts) {
  * @param {string} [options.name] Account that is filled in.
  * @param {Promise<Provider[]>} [options.providers]
  * @param {string} [options.error] Reason why the last login has failed.
+ * @param {string} [options.logoutHref] Ends the session at the provider of the user who has just logged out.
  */
-export function loginPage({ title, text, notice, methods, loggedIn, name = "", providers, error }) {
+export function loginPage({ title, text, notice, methods, loggedIn, name = "", providers, error, logoutHref }) {
   const page = element("main", { class: "login" });
   const soft = (/** @type {string} */ words) => element("p", { class: "soft" }, words);
   /** @type {(key: string, run: () => void) => HTMLElement} */
@@ -225,7 +238,20 @@ export function loginPage({ title, text, notice, methods, loggedIn, name = "", p
     });
     const explain = () => {
       const back = link("loginBack", () => askSecrets(method, form.elements.username.value));
-      showStep(page, t("forgotPassword"), element("p", { class: "login-help" }, t("forgotText")), back);
+      /** @type {(...keys: string[]) => void} */
+      const showHelp = (...keys) =>
+        showStep(page, t("forgotPassword"), keys.map((key) => element("p", { class: "login-help" }, t(key))), back);
+      const { requestReset } = method;
+      if (!requestReset) return showHelp("forgotText");
+      const send = (/** @type {Record<string, string>} */ values) =>
+        requestReset(values.username).then(
+          () => showHelp("resetIsSent", "forgotText"),
+          (failure) => (failure.status === 409 ? showHelp("forgotText") : Promise.reject(failure)),
+        );
+      const known = { username: form.elements.username.value };
+      const request = formOf(method.fields.slice(0, 1), known, method.wrongText, send, "sendReset");
+      const help = element("p", { class: "login-help" }, t("forgotText"));
+      return showStep(page, t("forgotPassword"), soft(t("resetText")), request, help, back);
     };
     const others = methods.filter((other) => other !== method);
     showStep(
@@ -233,6 +259,7 @@ export function loginPage({ title, text, notice, methods, loggedIn, name = "", p
       title,
       notice ? soft(notice) : element("p", { class: "soft login-hint" }, method.text ? t(method.text) : text),
       alert ? element("p", { class: "login-alert", role: "alert" }, alert) : null,
+      logoutHref && element("a", { class: "link", href: logoutHref, onclick: rememberAddress }, t("logOutAtProvider")),
       method === methods[0] && providersOf(providers),
       form,
       form.elements.password && link("forgotPassword", explain),

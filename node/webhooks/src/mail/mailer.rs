@@ -19,6 +19,7 @@ use lettre::transport::smtp::extension::ClientId;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
+use super::account_mails::ResetLimit;
 use super::hourly_limit::HourlyLimit;
 use super::settings::{Encryption, MailSettings};
 use crate::delivery::DeliveryAttempt;
@@ -33,6 +34,7 @@ pub(crate) struct Mailer {
     server: Option<(MailSettings, TlsParameters)>,
     connections: Arc<Turns>,
     pub limit: Mutex<HourlyLimit>,
+    pub resets: Mutex<ResetLimit>,
 }
 
 impl Mailer {
@@ -46,6 +48,7 @@ impl Mailer {
                 association: 1,
             }),
             limit: Mutex::default(),
+            resets: Mutex::default(),
         })
     }
 
@@ -69,6 +72,26 @@ impl Mailer {
             )),
             None => Ok(server),
         }
+    }
+
+    pub(crate) fn has_server(&self) -> bool {
+        self.server.is_some()
+    }
+
+    /// Sends a message that nobody repeats, and returns the reason of a failure.
+    pub(crate) async fn send_once(
+        &self,
+        association: AssociationId,
+        message: &Message,
+    ) -> Result<(), String> {
+        let _turn = self.connections.take(association, 0).await;
+        self.submit(message)
+            .await
+            .map(drop)
+            .map_err(|failure| match failure {
+                Failure::NotSent(error) => shorten(&error, ERROR_MAX_BYTES),
+                Failure::Unknown => "the mail server has not confirmed the mail".to_owned(),
+            })
     }
 
     /// Sends the message of a digest once. [`Mailer::limit`] has counted it.

@@ -9,12 +9,15 @@
 //! | `digest` | text of a mail |
 //! | `hourly_limit` | mails that an association may still send |
 //! | `mailer` | SMTP |
+//! | `account_mails` | invitations and password resets, which use the same server |
 
+mod account_mails;
 mod digest;
 mod hourly_limit;
 mod mailer;
 mod settings;
 
+pub use self::account_mails::AccountMail;
 pub(crate) use self::digest::Digest;
 pub(crate) use self::mailer::Mailer;
 pub use self::settings::MailSettings;

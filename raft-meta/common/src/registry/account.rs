@@ -4,7 +4,9 @@ use filegrid_tree::AssociationId;
 use serde::{Deserialize, Serialize};
 
 use super::limits::is_default;
-use super::{AccountLogins, Limits, Restrictions, Scope, Scopes, SshKey};
+use super::{
+    AccountLogins, AccountView, FileRights, Limits, RegistryError, Restrictions, Right, Scope, Scopes, SshKey,
+};
 
 /// Permission of an account on the files that it sees.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,18 +38,6 @@ impl Access {
             Self::WriteOnly => &[Scope::FileCreate],
         }
     }
-
-    /// Returns the rights that the tokens of an account have.
-    #[must_use]
-    pub fn token_scopes(self) -> Scopes {
-        let scopes = Scopes::of(self.file_scopes()).with(Scope::LinkCreate);
-        // Events name the files of others.
-        if scopes.has(Scope::FileList) {
-            scopes.with(Scope::EventRead)
-        } else {
-            scopes
-        }
-    }
 }
 
 /// An FTP account.
@@ -57,7 +47,7 @@ pub struct Account {
     pub association: AssociationId,
     /// Unique in the association, counts from 1 and is never reused.
     pub id: u64,
-    /// Unique in the association, without `@`.
+    /// Unique in the association. Only a mail address contains `@`.
     pub username: String,
     /// Permission on files.
     pub access: Access,
@@ -99,6 +89,12 @@ pub struct Account {
     /// End date, protocols, names of files, and factors of SSH logins.
     #[serde(default, skip_serializing_if = "is_default")]
     pub restrictions: Restrictions,
+    /// Folders, and rights on the root that `access` cannot express.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub file_rights: FileRights,
+    /// Time of a recent login in Unix milliseconds; `None` if none was noted.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub last_login_at: Option<i64>,
     /// Scopes, second factor, app passwords and provider.
     #[serde(default, skip_serializing_if = "is_default")]
     pub logins: AccountLogins,
@@ -109,6 +105,50 @@ pub struct Account {
 }
 
 impl Account {
+    /// Returns the text for `{name}` in the rules of the account's provider.
+    #[must_use]
+    pub fn directory_name(&self) -> &str {
+        let stored = self
+            .logins
+            .identity
+            .as_ref()
+            .and_then(|person| person.directory_name.as_deref());
+        stored.unwrap_or(&self.username)
+    }
+
+    /// Returns the file scopes of the account's logins.
+    #[must_use]
+    pub fn file_scopes(&self) -> Scopes {
+        self.file_rights.login_scopes(self.access)
+    }
+
+    /// Returns the scopes that the tokens of the account have besides its management scopes.
+    #[must_use]
+    pub fn token_scopes(&self) -> Scopes {
+        let scopes = self.file_scopes().with(Scope::LinkCreate);
+        // Events name the files of others.
+        if self.file_rights.anywhere(self.access).has(Right::List) {
+            scopes.with(Scope::EventRead)
+        } else {
+            scopes
+        }
+    }
+
+    /// Returns the root, folders and rights of the account.
+    ///
+    /// # Errors
+    ///
+    /// None for a row of the registry; see [`FileRights::view`].
+    pub fn view(&self) -> Result<AccountView, RegistryError> {
+        self.file_rights.view(self.access, &self.chroot)
+    }
+
+    /// Returns true if the scopes alone do not describe the rights on files.
+    #[must_use]
+    pub fn has_partial_rights(&self) -> bool {
+        self.access == Access::WriteOnly || !is_default(&self.file_rights) || self.restrictions.strict_names
+    }
+
     /// Returns true if the account is enabled, and has not expired at a time in Unix milliseconds.
     #[must_use]
     pub fn is_active(&self, now_ms: i64) -> bool {

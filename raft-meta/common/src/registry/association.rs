@@ -63,6 +63,9 @@ pub struct Association {
     /// Bytes beyond which its history drops the oldest events; `None` for the default.
     #[serde(default, skip_serializing_if = "is_default")]
     pub history_max_bytes: Option<u64>,
+    /// Characters that each new password of an account must have; `None` for no minimum.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub min_password_length: Option<u32>,
     /// Unfinished move to another home node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moving: Option<AssociationMove>,

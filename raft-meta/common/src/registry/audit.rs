@@ -121,6 +121,7 @@ impl RegistryCommand {
             | Self::Place { .. }
             | Self::Move { .. }
             | Self::ReplacePasswordHash { .. }
+            | Self::NoteLogins { .. }
             | Self::UseCode { .. }
             | Self::NameNode { .. }
             | Self::Compare { .. }

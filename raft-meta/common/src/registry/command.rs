@@ -6,8 +6,9 @@ use uuid::Uuid;
 
 use super::limits::is_default;
 use super::{
-    Access, AccountLogins, Limits, LimitsChange, LoginChange, MoveCommand, NamedOperator, Resource,
-    ResourceChange, Restrictions, RestrictionsChange, Row, Scopes, SigningKey, Webhook, WebhookChange,
+    Access, AccountLogins, FileRights, FileRightsChange, Guards, Limits, LimitsChange, LoginChange,
+    MoveCommand, NamedOperator, NotedLogin, Resource, ResourceChange, Restrictions, RestrictionsChange, Row,
+    Scopes, SigningKey, Webhook, WebhookChange,
 };
 use crate::cluster_version::Level;
 
@@ -127,6 +128,11 @@ pub enum RegistryCommand {
         old: String,
         /// Argon2 hash of the same password.
         new: String,
+    },
+    /// Stores the times of logins. Sessions continue, and missing accounts are ignored.
+    NoteLogins {
+        /// The logins, of any associations.
+        logins: Vec<NotedLogin>,
     },
     /// Uses up a code of an account's second factor. A used one is a conflict.
     UseCode {
@@ -360,6 +366,9 @@ pub struct AssociationChange {
     /// See [`Association::history_max_bytes`](super::Association::history_max_bytes).
     #[serde(default, skip_serializing_if = "is_default")]
     pub history_max_bytes: Edit<u64>,
+    /// See [`Association::min_password_length`](super::Association::min_password_length).
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub min_password_length: Edit<u32>,
 }
 
 /// A new API user.
@@ -384,6 +393,9 @@ pub struct NewUser {
     /// Operator who has created it; `None` for [`FIRST_OPERATOR`](super::FIRST_OPERATOR).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub created_by: Option<String>,
+    /// See [`ApiUser::guards`](super::ApiUser::guards).
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub guards: Option<Box<Guards>>,
 }
 
 /// New values of an API user; `None` keeps the old one.
@@ -402,6 +414,9 @@ pub struct UserChange {
     /// New time at which the user loses all rights, in Unix milliseconds; 0 for never.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<i64>,
+    /// New [`ApiUser::guards`](super::ApiUser::guards).
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub guards: Option<Box<Guards>>,
 }
 
 /// A new FTP account. It needs a password or a key.
@@ -445,6 +460,9 @@ pub struct NewAccount {
     /// See [`Account::restrictions`](super::Account::restrictions).
     #[serde(default, skip_serializing_if = "is_default")]
     pub restrictions: Restrictions,
+    /// See [`Account::file_rights`](super::Account::file_rights).
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub file_rights: FileRights,
     /// See [`Account::logins`](super::Account::logins).
     #[serde(default, skip_serializing_if = "is_default")]
     pub logins: AccountLogins,
@@ -509,6 +527,9 @@ pub struct AccountChange {
     /// New restrictions.
     #[serde(default, skip_serializing_if = "is_default")]
     pub restrictions: RestrictionsChange,
+    /// New rights and folders.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub file_rights: FileRightsChange,
     /// Changes of [`Account::logins`](super::Account::logins), in their order.
     #[serde(default, skip_serializing_if = "is_default")]
     pub logins: Vec<LoginChange>,

@@ -90,7 +90,7 @@ impl Limits {
     }
 
     /// Checks the limits, and returns them in the form in which they are stored.
-    pub(super) fn checked(mut self) -> Result<Self, RegistryError> {
+    pub fn checked(mut self) -> Result<Self, RegistryError> {
         let max_sessions = self.max_sessions.map(u64::from);
         for (field, value, max) in [
             ("maxBytes", self.max_bytes, CUSTOMER_LIMIT_MAX),

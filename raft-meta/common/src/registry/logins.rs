@@ -1,5 +1,6 @@
 //! Ways into an account besides its password and keys, and its rights besides those on files.
 
+use filegrid_tree::AssociationId;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -28,6 +29,12 @@ pub struct AccountLogins {
     /// Person at a provider; `None` for a local account.
     #[serde(skip_serializing_if = "is_default")]
     pub identity: Option<Box<ProviderIdentity>>,
+    /// Address for invitations and password resets.
+    #[serde(skip_serializing_if = "is_default")]
+    pub email: Option<String>,
+    /// True if a login over HTTP can only set a new password.
+    #[serde(skip_serializing_if = "is_default")]
+    pub must_change_password: bool,
 }
 
 impl AccountLogins {
@@ -62,6 +69,22 @@ pub struct AppPassword {
     pub created_at: i64,
     /// Time from which it is refused, in Unix milliseconds; `None` if never.
     pub expires_at: Option<i64>,
+    /// Time of a recent login with it, in Unix milliseconds; `None` if none was noted.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub last_used_at: Option<i64>,
+}
+
+/// Login of an account.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NotedLogin {
+    /// AssociationKey.
+    pub association: AssociationId,
+    /// ID of the account.
+    pub account: u64,
+    /// ID of the app password, if the login was by one.
+    pub app_password: Option<Uuid>,
+    /// Time in Unix milliseconds.
+    pub at: i64,
 }
 
 /// Person at a provider of single sign-on.
@@ -72,9 +95,20 @@ pub struct ProviderIdentity {
     /// `iss` of its tokens.
     pub issuer: String,
     /// `sub` of its tokens, which unlike a name is never given to another person.
+    ///
+    /// Empty while the account waits for the first login of a person with its name or address.
     pub subject: String,
     /// Time of a recent login in Unix milliseconds; `None` after the rules have refused the person.
     pub confirmed_at: Option<i64>,
+    /// Groups at the last login; `None` if that was before the cluster stored them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub groups: Option<Vec<String>>,
+    /// Text for `{name}` in the rules. A rename keeps it, and with it the person's directory.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub directory_name: Option<String>,
+    /// Digest of the rights that the rules have last given the account.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub granted: Option<String>,
 }
 
 /// Step of a change of [`AccountLogins`].
@@ -96,6 +130,12 @@ pub enum LoginChange {
     RemovePassword(Uuid),
     /// Sets [`ProviderIdentity::provider`] and [`ProviderIdentity::confirmed_at`].
     Confirm(Uuid, Option<i64>),
+    /// Sets [`AccountLogins::identity`].
+    Identity(Option<Box<ProviderIdentity>>),
+    /// Sets [`AccountLogins::email`].
+    Email(Option<String>),
+    /// Sets [`AccountLogins::must_change_password`].
+    MustChangePassword(bool),
 }
 
 /// Proof that works only once.

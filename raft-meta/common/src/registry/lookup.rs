@@ -23,6 +23,14 @@ impl FoundAccount {
     }
 }
 
+/// Returns true for a `Username` that is a mail address: it has exactly one `@`, with a dot after it.
+#[must_use]
+pub fn is_mail_name(name: &str) -> bool {
+    let is_domain = |domain: &str| !domain.contains('@') && domain.trim_matches('.').contains('.');
+    name.split_once('@')
+        .is_some_and(|(user, domain)| !user.is_empty() && is_domain(domain))
+}
+
 impl Registry {
     /// Returns the account of a login name, even if it is disabled.
     ///
@@ -38,8 +46,8 @@ impl Registry {
     /// The association is `None` if the name does not determine one.
     #[must_use]
     pub fn parse_login<'a>(&self, login: &'a str) -> (Option<AssociationId>, &'a str) {
-        // A `Username` never contains `@`.
-        match login.split_once('@') {
+        // A mail address has a dot after its `@`, and a handle or AssociationKey has none.
+        match login.rsplit_once('@').filter(|(_, suffix)| !suffix.contains('.')) {
             Some((username, association)) => {
                 let key = association.parse::<AssociationId>().ok();
                 (key.or_else(|| self.handle(association)), username)

@@ -8,10 +8,11 @@ use serde_json::Value;
 
 use super::limits::is_default;
 use super::{
-    Access, AccountChange, AccountLogins, AssociationChange, Author, ConfigurationChange, ConsoleRole, Edit,
-    GroupChange, Limits, LimitsChange, LoginChange, MoveCommand, NamedOperator, NewAccount, NewUser,
-    RegistryCommand, ReplicaCommand, ReplicaMove, Replication, Resource, ResourceChange, ResourceKind,
-    Restrictions, Row, Scope, Scopes, SshKey, UserChange, Webhook, WebhookChange,
+    ASSOCIATION_OWNER, Access, AccountChange, AccountLogins, AssociationChange, Author, ConfigurationChange,
+    ConsoleRole, Edit, FileRights, GroupChange, Limits, LimitsChange, LoginChange, MoveCommand,
+    NamedOperator, NewAccount, NewUser, ProviderIdentity, RegistryCommand, ReplicaCommand, ReplicaMove,
+    Replication, Resource, ResourceChange, ResourceKind, Restrictions, Row, Scope, Scopes, SshKey,
+    UserChange, Webhook, WebhookChange,
 };
 use crate::cluster_version::Level;
 
@@ -74,6 +75,7 @@ impl RegistryCommand {
             | Self::ChooseSecretsKey { expected: _, choice: _ }
             | Self::Reseal { texts: _ } => Level::V0_3,
 
+            Self::NoteLogins { logins: _ } => Level::V0_4,
             Self::RaiseVersion { level } => Level::V0_4.max(*level),
 
             Self::ChangeAssociation { key: _, change } => of_association_change(change),
@@ -129,6 +131,7 @@ fn of_association_change(change: &AssociationChange) -> Level {
     level_of_fields!(change, AssociationChange {
         name, enabled, handle, bare_names, cors_origins, bin_days, keep_replaced, forbids_sharing, history_days,
         history_max_bytes;
+        min_password_length => if_set(&min_password_length.apply_to(None), Level::V0_4),
         limits => of_limits_change(limits),
     })
 }
@@ -149,6 +152,7 @@ fn of_user(user: &NewUser) -> Level {
     level_of_fields!(user, NewUser {
         access_key, secret_hash, root, description, expires_at, created_at, created_by;
         scopes => of_scopes(*scopes),
+        guards => if_set(guards, Level::V0_4),
     })
 }
 
@@ -156,6 +160,7 @@ fn of_user_change(change: &UserChange) -> Level {
     level_of_fields!(change, UserChange {
         secret_hash, root, description, enabled, expires_at;
         scopes => scopes.map_or(ANY, of_scopes),
+        guards => if_set(guards, Level::V0_4),
     })
 }
 
@@ -173,7 +178,9 @@ fn of_scopes(scopes: Scopes) -> Level {
 
 fn of_account(account: &NewAccount) -> Level {
     level_of_fields!(account, NewAccount {
-        username, chroot, password_hash, description, enabled, publish_unconfirmed, created_at, created_by;
+        chroot, password_hash, description, enabled, publish_unconfirmed, created_at, created_by;
+        username => of_username(username),
+        file_rights => if_set(file_rights, Level::V0_4),
         create_parents => if_set(create_parents, Level::V0_4),
         allow_sha1 => if_set(allow_sha1, Level::V0_4),
         convert_ascii => if_set(convert_ascii, Level::V0_4),
@@ -187,7 +194,9 @@ fn of_account(account: &NewAccount) -> Level {
 
 fn of_account_change(change: &AccountChange) -> Level {
     level_of_fields!(change, AccountChange {
-        username, chroot, password_hash, description, enabled, publish_unconfirmed;
+        chroot, password_hash, description, enabled, publish_unconfirmed;
+        username => username.as_deref().map_or(ANY, of_username),
+        file_rights => if_set(&FileRights::default().with(file_rights, None), Level::V0_4),
         create_parents => if_turned_on(*create_parents, Level::V0_4),
         allow_sha1 => if_turned_on(*allow_sha1, Level::V0_4),
         convert_ascii => if_turned_on(*convert_ascii, Level::V0_4),
@@ -203,6 +212,23 @@ fn of_account_change(change: &AccountChange) -> Level {
     })
 }
 
+fn of_username(name: &str) -> Level {
+    if_set(&name.contains('@'), Level::V0_4)
+}
+
+fn of_owner(created_by: &str) -> Level {
+    if_set(&(created_by == ASSOCIATION_OWNER), Level::V0_4)
+}
+
+fn of_identity(identity: &ProviderIdentity) -> Level {
+    Level::V0_3.max(level_of_fields!(identity, ProviderIdentity {
+        provider, issuer, subject, confirmed_at;
+        groups => if_set(groups, Level::V0_4),
+        directory_name => if_set(directory_name, Level::V0_4),
+        granted => if_set(granted, Level::V0_4),
+    }))
+}
+
 fn of_restrictions(restrictions: &Restrictions) -> Level {
     level_of_fields!(restrictions, Restrictions {
         ;
@@ -210,6 +236,7 @@ fn of_restrictions(restrictions: &Restrictions) -> Level {
         protocols => if_set(protocols, Level::V0_4),
         allowed_names => if_set(allowed_names, Level::V0_4),
         denied_names => if_set(denied_names, Level::V0_4),
+        strict_names => if_set(strict_names, Level::V0_4),
         require_key_and_password => if_set(require_key_and_password, Level::V0_4),
     })
 }
@@ -234,7 +261,9 @@ fn of_logins(logins: &AccountLogins) -> Level {
         require_totp => if_set(require_totp, Level::V0_3),
         totp => if_set(totp, Level::V0_3),
         app_passwords => if_set(app_passwords, Level::V0_3),
-        identity => if_set(identity, Level::V0_3),
+        identity => identity.as_deref().map_or(ANY, of_identity),
+        email => if_set(email, Level::V0_4),
+        must_change_password => if_set(must_change_password, Level::V0_4),
     })
 }
 
@@ -248,26 +277,32 @@ fn of_login_change(change: &LoginChange) -> Level {
         | LoginChange::AddPassword(_)
         | LoginChange::RemovePassword(_)
         | LoginChange::Confirm(_, _) => Level::V0_3,
+        LoginChange::Identity(_) | LoginChange::Email(_) | LoginChange::MustChangePassword(_) => Level::V0_4,
     }
 }
 
 fn of_webhook(webhook: &Webhook) -> Level {
     level_of_fields! { webhook, Webhook {
         association, id, url, types, paths, exclude, description, ordered, checksum, link_url, format,
-        digest_seconds, enabled, disabled_reason, root, created_by, created_at, begin, secrets
+        digest_seconds, enabled, disabled_reason, root, created_at, begin, secrets;
+        created_by => of_owner(created_by),
     }}
 }
 
 fn of_webhook_change(change: &WebhookChange) -> Level {
     level_of_fields! { change, WebhookChange {
         url, types, paths, exclude, description, ordered, checksum, link_url, format, digest_seconds, enabled,
-        disabled_reason, secrets, expected_secret, root, created_by
+        disabled_reason, secrets, expected_secret, root;
+        created_by => created_by.as_deref().map_or(ANY, of_owner),
     }}
 }
 
 fn of_resource(resource: &Resource) -> Level {
+    // An account or an operator may be called like the owner that stands for the association.
+    let has_free_name = resource.account.is_some() || resource.association.is_nil();
     level_of_fields!(resource, Resource {
-        association, id, sealed, uses, enabled, disabled_reason, root, created_by, account, created_at, revision;
+        association, id, sealed, uses, enabled, disabled_reason, root, account, created_at, revision;
+        created_by => if has_free_name { ANY } else { of_owner(created_by) },
         settings => of_settings(settings),
         kind => match kind {
             ResourceKind::Target | ResourceKind::Mirror | ResourceKind::Retention | ResourceKind::Share => ANY,
@@ -279,7 +314,8 @@ fn of_resource(resource: &Resource) -> Level {
 
 fn of_resource_change(change: &ResourceChange) -> Level {
     level_of_fields!(change, ResourceChange {
-        sealed, uses, enabled, disabled_reason, root, created_by, expected_revision;
+        sealed, uses, enabled, disabled_reason, root, expected_revision;
+        created_by => created_by.as_deref().map_or(ANY, of_owner),
         settings => settings.as_deref().map_or(ANY, of_settings),
     })
 }
@@ -290,7 +326,7 @@ fn of_settings(settings: &str) -> Level {
     if_set(&SETTINGS_OF_V0_4.iter().any(has_key), Level::V0_4).max(of_steps_and_keys(settings))
 }
 
-/// Returns the level of steps, markers and purposes of keys, in which no JSON key is new.
+/// Returns the level of steps, markers, rules and key purposes, whose JSON keys have older uses too.
 fn of_steps_and_keys(settings: &str) -> Level {
     let settings: Value = serde_json::from_str(settings).unwrap_or_default();
     let items = |field: &str| {
@@ -302,6 +338,10 @@ fn of_steps_and_keys(settings: &str) -> Level {
         Some("unzip") => step.get("keys").is_some(),
         _ => false,
     };
+    let is_new_rule = |rule: &Value| {
+        let mut keys = rule.as_object().into_iter().flat_map(|rule| rule.keys());
+        keys.any(|key| !["group", "accessRights", "chroot", "scopes", "role"].contains(&key.as_str()))
+    };
     let has_variable = |pointer: &&str| {
         let marker = settings
             .pointer(pointer)
@@ -311,6 +351,7 @@ fn of_steps_and_keys(settings: &str) -> Level {
     };
     let is_new = ["/from/marker", "/to/marker"].iter().any(has_variable)
         || items("steps").any(is_new_step)
+        || items("rules").any(is_new_rule)
         || items("purposes").any(|purpose| purpose == "unzip");
     if_set(&is_new, Level::V0_4)
 }

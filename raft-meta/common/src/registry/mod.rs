@@ -13,7 +13,9 @@ mod audit;
 mod command;
 mod configuration;
 mod error;
+mod file_rights;
 mod group;
+mod guards;
 mod key;
 mod limits;
 mod logins;
@@ -34,6 +36,7 @@ mod secrets_key;
 mod ssh_key;
 mod state;
 mod user;
+mod view;
 mod webhook;
 
 #[cfg(test)]
@@ -48,17 +51,21 @@ pub use self::command::{
 };
 pub use self::configuration::{Configuration, ConfigurationChange, ManagedObject, ObjectId};
 pub use self::error::RegistryError;
+pub use self::file_rights::{FileRights, FileRightsChange, Folder, Right, Rights};
 pub use self::group::{ANY_REPLICA, Group, GroupChange, ReplicaCommand, ReplicaMove, Replication};
+pub use self::guards::Guards;
 pub use self::key::SigningKey;
 pub use self::limits::{Limits, LimitsChange, parse_network};
-pub use self::logins::{AccountLogins, AppPassword, LoginChange, OneTimeCode, ProviderIdentity, Totp};
-pub use self::lookup::FoundAccount;
+pub use self::logins::{
+    AccountLogins, AppPassword, LoginChange, NotedLogin, OneTimeCode, ProviderIdentity, Totp,
+};
+pub use self::lookup::{FoundAccount, is_mail_name};
 pub use self::moves::{AssociationMove, MoveCommand, MovePhase};
 pub use self::node::{NO_NODE, Node};
 pub use self::operator::{ConsoleRole, FIRST_OPERATOR, NamedOperator, stored_creator};
 pub use self::position::RegistryPosition;
-pub use self::resolve::{Outcome, ResolvedCommand, check_http_url};
-pub use self::resource::{Resource, ResourceChange, ResourceKind};
+pub use self::resolve::{Outcome, ResolvedCommand, check_http_url, is_mail_address};
+pub use self::resource::{ASSOCIATION_OWNER, Resource, ResourceChange, ResourceKind};
 pub use self::restrictions::{AccountProtocol, Restrictions, RestrictionsChange};
 pub use self::row::{Row, RowChange, RowKey};
 pub use self::scope::{Scope, Scopes};
@@ -66,4 +73,5 @@ pub use self::secrets_key::{ReplacedKey, ResealedText, SecretsKeyChoice};
 pub use self::ssh_key::SshKey;
 pub use self::state::Registry;
 pub use self::user::ApiUser;
+pub use self::view::{AccountView, Place};
 pub use self::webhook::{Webhook, WebhookChange, WebhookFormat, WebhookSecret, mail_recipients};

@@ -12,6 +12,11 @@ use crate::limits::{
     TARGETS_MAX_COUNT,
 };
 
+/// `created_by` of a webhook or resource that belongs to its association, and so outlives every user.
+///
+/// No user has this name: an AccessKey begins with `AK_`, and the name of an account as a creator contains `#`.
+pub const ASSOCIATION_OWNER: &str = "association";
+
 /// Kind of a resource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]

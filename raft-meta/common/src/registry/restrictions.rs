@@ -53,6 +53,9 @@ pub struct Restrictions {
     /// Patterns of which the name of a new file must match none.
     #[serde(skip_serializing_if = "is_default")]
     pub denied_names: Vec<String>,
+    /// True if the account also cannot read, rename or delete a file whose name the patterns refuse.
+    #[serde(skip_serializing_if = "is_default")]
+    pub strict_names: bool,
     /// True if an SSH login needs a key, and then a password.
     #[serde(skip_serializing_if = "is_default")]
     pub require_key_and_password: bool,
@@ -74,6 +77,9 @@ pub struct RestrictionsChange {
     /// See [`Restrictions::denied_names`].
     #[serde(skip_serializing_if = "is_default")]
     pub denied_names: Edit<Vec<String>>,
+    /// See [`Restrictions::strict_names`].
+    #[serde(skip_serializing_if = "is_default")]
+    pub strict_names: Option<bool>,
     /// See [`Restrictions::require_key_and_password`].
     #[serde(skip_serializing_if = "is_default")]
     pub require_key_and_password: Option<bool>,
@@ -103,6 +109,7 @@ impl Restrictions {
             protocols: edited(&change.protocols, &self.protocols),
             allowed_names: edited(&change.allowed_names, &self.allowed_names),
             denied_names: edited(&change.denied_names, &self.denied_names),
+            strict_names: change.strict_names.unwrap_or(self.strict_names),
             require_key_and_password: change
                 .require_key_and_password
                 .unwrap_or(self.require_key_and_password),
@@ -144,6 +151,7 @@ impl From<Restrictions> for RestrictionsChange {
             protocols: Edit::Set(new.protocols),
             allowed_names: Edit::Set(new.allowed_names),
             denied_names: Edit::Set(new.denied_names),
+            strict_names: Some(new.strict_names),
             require_key_and_password: Some(new.require_key_and_password),
         }
     }

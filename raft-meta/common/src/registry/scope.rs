@@ -162,6 +162,12 @@ impl Scopes {
         Self(self.0 & other.0)
     }
 
+    /// Returns true if the set contains a right to change files.
+    #[must_use]
+    pub fn allow_changes(self) -> bool {
+        self.has(Scope::FileCreate) || self.has(Scope::FileRename) || self.has(Scope::FileDelete)
+    }
+
     /// Returns true if the set contains a right.
     #[must_use]
     pub fn has(self, scope: Scope) -> bool {

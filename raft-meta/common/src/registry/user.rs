@@ -3,7 +3,7 @@
 use filegrid_tree::AssociationId;
 use serde::{Deserialize, Serialize};
 
-use super::Scopes;
+use super::{Guards, Scopes};
 
 /// An API user.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +33,12 @@ pub struct ApiUser {
     /// Operator who has created it; `None` for [`FIRST_OPERATOR`](super::FIRST_OPERATOR).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub created_by: Option<String>,
+    /// Guards of the accounts that received its SecretKey. They limit the managers that it sets up.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub guards: Option<Box<Guards>>,
+    /// ID of the account that has created it, which outlasts a rename; `None` before cluster version 0.4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub creator_account: Option<u64>,
 }
 
 impl ApiUser {

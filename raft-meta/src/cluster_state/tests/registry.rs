@@ -10,6 +10,7 @@ use crate::limits::REGISTRY_HISTORY_MAX_BYTES;
 fn the_registry_outlives_a_restart() {
     let mut world = World::with_home();
     let user = NewUser {
+        guards: None,
         access_key: "AK_1".to_owned(),
         secret_hash: "$argon2id$".to_owned(),
         scopes: Scopes::all(),

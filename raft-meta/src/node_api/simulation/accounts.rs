@@ -106,6 +106,7 @@ impl Accounts {
             OperationKind::Create(value) => registry::RegistryCommand::CreateUser {
                 association,
                 user: NewUser {
+                    guards: None,
                     access_key,
                     secret_hash: "$argon2id$".to_owned(),
                     scopes: Scopes::all(),

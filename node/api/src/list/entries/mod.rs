@@ -275,17 +275,19 @@ impl Api {
         let snapshot = files.snapshot();
         let directory = match snapshot.row(path)? {
             Some(file @ Row::File(_)) => {
+                files.file_with_checksums(path)?;
                 page.add(path.name().unwrap_or_default(), &RowRef::new(&file.encode())?);
                 return Ok(page.finish());
             }
-            Some(Row::Dir(row)) => row.id,
-            None => return Ok(page.finish()),
+            Some(Row::Dir(row)) => Some(row.id),
+            None => None,
         };
-        let walk = snapshot.walk(Some(directory), pattern)?;
-        if page.is_by_name() {
+        let walk = snapshot.walk(path, directory, pattern)?;
+        // All users share the sorted lists.
+        let Some(directory) = walk.whole_directory().filter(|_| !page.is_by_name()) else {
             page.read_directory(walk).await?;
             return Ok(page.finish());
-        }
+        };
         let list = ListKey {
             directory,
             order,

@@ -45,7 +45,8 @@ pub(super) async fn read_page(
     let (limit, pattern, snapshot) = (request.limit()?, request.pattern()?, files.snapshot());
     snapshot.row(top)?;
     let mut walk = snapshot.walk_below(top)?;
-    let prefix = top.as_str().trim_end_matches('/');
+    let shown_top = files.shown(top);
+    let prefix = shown_top.as_str().trim_end_matches('/');
     if let Some(cursor) = request.cursor() {
         let below = cursor.strip_prefix(CURSOR_MARK).filter(|below| is_path(below));
         let invalid =
@@ -61,7 +62,7 @@ pub(super) async fn read_page(
             if pattern.as_ref().is_none_or(|pattern| pattern.matches(name)) {
                 path_bytes += path.len();
                 items.push(FoundEntry {
-                    path: files.shown_text(path).to_owned(),
+                    path: path.to_owned(),
                     entry: EntryJson::new(name, &row),
                 });
             }

@@ -6,10 +6,11 @@ use super::{
     Outcome, ResolvedCommand, check_hash, check_room, check_text, done, exists_already, logins, parse_root,
     replaced, set,
 };
+use crate::cluster_version::Level;
 use crate::limits::{ACCOUNT_KEYS_MAX_COUNT, ACCOUNTS_MAX_COUNT, HASH_MAX_BYTES, USERNAME_MAX_BYTES};
 use crate::registry::{
     Account, AccountChange, AssociationState, Edit, NewAccount, Registry, RegistryError, Row, RowChange,
-    RowKey, SshKey,
+    RowKey, SshKey, is_mail_name,
 };
 
 impl Registry {
@@ -39,6 +40,8 @@ impl Registry {
             created_by: wanted.created_by.clone(),
             limits: wanted.limits.clone().checked()?,
             restrictions: wanted.restrictions.clone(),
+            file_rights: wanted.file_rights.clone(),
+            last_login_at: None,
             logins: wanted.logins.clone(),
             version: 1,
         };
@@ -87,14 +90,24 @@ impl Registry {
         };
         new.limits = old.limits.with(&change.limits).checked()?;
         new.restrictions = old.restrictions.with(&change.restrictions);
+        let new_access = Some(new.access).filter(|access| *access != old.access);
+        new.file_rights = old.file_rights.with(&change.file_rights, new_access);
         // Whoever knew the old password may have made app passwords with it.
         if new.password_hash != old.password_hash {
             new.logins.app_passwords.clear();
+            new.logins.must_change_password = false;
         }
         change
             .logins
             .iter()
             .try_for_each(|step| logins::apply(&mut new, step))?;
+        // The person keeps its directory, which would otherwise go to the next one with the old name.
+        if let Some(person) = &mut new.logins.identity
+            && new.username != old.username
+            && self.cluster_version() >= Level::V0_4
+        {
+            person.directory_name.get_or_insert_with(|| old.username.clone());
+        }
         check(&new)?;
         check_free(tenant, &new)?;
         if closes_sessions(old, &new) {
@@ -147,6 +160,7 @@ fn check(account: &Account) -> Result<(), RegistryError> {
     check_text("Description", &account.description)?;
     logins::check(account)?;
     account.restrictions.check()?;
+    account.view()?;
     match (&account.password_hash, &account.rsa_key) {
         (None, None) if account.logins.identity.is_some() => Ok(()),
         (None, None) => Err(RegistryError::invalid(
@@ -175,8 +189,8 @@ fn check_username(name: &str) -> Result<(), RegistryError> {
         "may not be empty".to_owned()
     } else if name.len() > USERNAME_MAX_BYTES {
         format!("longer than {USERNAME_MAX_BYTES} bytes")
-    } else if name.contains('@') {
-        "may not contain @, which separates it from the AssociationKey in logins".to_owned()
+    } else if name.contains('@') && !is_mail_name(name) {
+        "may contain @ only as a mail address does: once, and with a dot after it".to_owned()
     } else if name.contains(char::is_control) {
         "contains a control character".to_owned()
     } else if name.trim() != name {

@@ -5,7 +5,7 @@ use filegrid_tree::AssociationId;
 use super::{ResolvedCommand, check_room, check_text, done, exists_already, replaced};
 use crate::limits::{
     ASSOCIATIONS_MAX_COUNT, BIN_DAYS_MAX, CORS_ORIGINS_MAX_COUNT, HANDLE_MAX_BYTES, HANDLE_MIN_BYTES,
-    HISTORY_DAYS_MAX,
+    HISTORY_DAYS_MAX, MIN_PASSWORD_LENGTH_MAX_COUNT,
 };
 use crate::registry::limits::check_count;
 use crate::registry::{
@@ -63,6 +63,7 @@ impl Registry {
             forbids_sharing: false,
             history_days: None,
             history_max_bytes: None,
+            min_password_length: None,
             moving: None,
         }))]))
     }
@@ -105,6 +106,13 @@ impl Registry {
             return Err(RegistryError::invalid("historyDays", reason));
         }
         new.history_max_bytes = change.history_max_bytes.apply_to(old.history_max_bytes.as_ref());
+        new.min_password_length = change
+            .min_password_length
+            .apply_to(old.min_password_length.as_ref());
+        if new.min_password_length > Some(MIN_PASSWORD_LENGTH_MAX_COUNT) {
+            let reason = format!("must be at most {MIN_PASSWORD_LENGTH_MAX_COUNT}");
+            return Err(RegistryError::invalid("minPasswordLength", reason));
+        }
         new.keep_replaced = change.keep_replaced.unwrap_or(old.keep_replaced);
         new.forbids_sharing = change.forbids_sharing.unwrap_or(old.forbids_sharing);
         new.enabled = change.enabled.unwrap_or(old.enabled);

@@ -1,14 +1,36 @@
 //! Rules of scopes, second factors, app passwords and providers of accounts.
 
+use std::collections::BTreeMap;
+
 use filegrid_tree::AssociationId;
 
-use super::{ResolvedCommand, check_length, check_room, check_text, done};
-use crate::limits::{APP_PASSWORDS_MAX_COUNT, HASH_MAX_BYTES, NAME_SHOWN_MAX_BYTES};
+use super::{ResolvedCommand, check_length, check_room, check_text, done, is_mail_address};
+use crate::limits::{APP_PASSWORDS_MAX_COUNT, GROUPS_MAX_BYTES, HASH_MAX_BYTES, NAME_SHOWN_MAX_BYTES};
 use crate::registry::{
-    Access, Account, AccountLogins, LoginChange, OneTimeCode, Registry, RegistryError, Row, RowChange, Scopes,
+    Account, AccountLogins, LoginChange, NotedLogin, OneTimeCode, Registry, RegistryError, Right, Row,
+    RowChange, Scopes,
 };
 
 impl Registry {
+    /// Stores login times. A later command wins even with an earlier time, which repairs a wrong clock.
+    pub(super) fn note_logins(&self, logins: &[NotedLogin]) -> ResolvedCommand {
+        let mut accounts = BTreeMap::new();
+        for login in logins {
+            let Some(stored) = self.account(login.association, login.account) else {
+                continue;
+            };
+            let entry = accounts.entry((login.association, login.account));
+            let account = entry.or_insert_with(|| Account::clone(stored));
+            account.last_login_at = Some(login.at);
+            let mut passwords = account.logins.app_passwords.iter_mut();
+            if let Some(password) = passwords.find(|password| Some(password.id) == login.app_password) {
+                password.last_used_at = Some(login.at);
+            }
+        }
+        let rows = accounts.into_values().map(Row::Account);
+        done(rows.map(RowChange::Put).collect())
+    }
+
     /// Marks a code as used. Sessions continue.
     pub(super) fn use_code(
         &self,
@@ -59,6 +81,9 @@ pub(super) fn apply(account: &mut Account, change: &LoginChange) -> Result<(), R
             let index = index.ok_or_else(|| RegistryError::NotFound(format!("the app password {id}")))?;
             logins.app_passwords.remove(index);
         }
+        LoginChange::Identity(identity) => logins.identity.clone_from(identity),
+        LoginChange::Email(address) => logins.email.clone_from(address),
+        LoginChange::MustChangePassword(is_required) => logins.must_change_password = *is_required,
         LoginChange::Confirm(provider, at_ms) => {
             if let Some(identity) = &mut logins.identity {
                 (identity.provider, identity.confirmed_at) = (*provider, *at_ms);
@@ -82,10 +107,28 @@ pub(super) fn check(account: &Account) -> Result<(), RegistryError> {
         return Err(RegistryError::invalid("Scopes", reason));
     }
     // Each of them would show the files of others.
-    if account.access == Access::WriteOnly && logins.scopes != Scopes::default() {
+    let may_list = account.file_rights.anywhere(account.access).has(Right::List);
+    if !may_list && logins.scopes != Scopes::default() {
         return Err(RegistryError::invalid(
             "Scopes",
-            "an account with WO can have none",
+            "an account with WO, or without the right list, can have none",
+        ));
+    }
+    // Its jobs, keys and accounts would read the other files.
+    if account.restrictions.strict_names && logins.scopes != Scopes::default() {
+        return Err(RegistryError::invalid(
+            "Scopes",
+            "an account with StrictNames can have none",
+        ));
+    }
+    if logins
+        .email
+        .as_deref()
+        .is_some_and(|address| !is_mail_address(address))
+    {
+        return Err(RegistryError::invalid(
+            "Email",
+            "expected one address, such as anna@example.com",
         ));
     }
     let Some(identity) = &logins.identity else {
@@ -93,8 +136,21 @@ pub(super) fn check(account: &Account) -> Result<(), RegistryError> {
     };
     check_text("issuer", &identity.issuer)?;
     check_text("sub", &identity.subject)?;
+    if identity
+        .groups
+        .iter()
+        .flatten()
+        .map(|group| group.len() + 1)
+        .sum::<usize>()
+        > GROUPS_MAX_BYTES
+    {
+        return Err(RegistryError::invalid(
+            "groups",
+            format!("longer than {GROUPS_MAX_BYTES} bytes"),
+        ));
+    }
     // It would still work after the person has left.
-    if account.password_hash.is_some() {
+    if account.password_hash.is_some() || logins.must_change_password {
         let reason = "the account of a provider has none; its owner can create app passwords";
         return Err(RegistryError::invalid("Password", reason));
     }
@@ -108,7 +164,8 @@ pub(super) fn closes_sessions(old: &AccountLogins, new: &AccountLogins) -> bool 
             .identity
             .as_ref()
             .is_some_and(|person| person.confirmed_at.is_none());
-        (logins.scopes, logins.must_enrol(), is_refused)
+        let person = logins.identity.as_ref().map(|person| person.subject.clone());
+        (logins.scopes, logins.must_enrol(), is_refused, person)
     };
     let is_kept = |password| new.app_passwords.contains(password);
     rights(old) != rights(new) || old.totp != new.totp || !old.app_passwords.iter().all(is_kept)

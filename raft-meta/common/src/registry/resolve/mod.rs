@@ -16,7 +16,7 @@ mod secrets_key;
 mod user;
 mod webhook;
 
-pub use self::webhook::check_http_url;
+pub use self::webhook::{check_http_url, is_mail_address};
 
 use std::fmt::Display;
 
@@ -110,6 +110,7 @@ impl Registry {
                 id,
                 change,
             } => self.update_account(*association, *id, change),
+            RegistryCommand::NoteLogins { logins } => Ok(self.note_logins(logins)),
             RegistryCommand::ReplacePasswordHash {
                 association,
                 id,

@@ -5,6 +5,7 @@ use filegrid_tree::AssociationId;
 use super::{
     ResolvedCommand, check_hash, check_room, check_text, done, exists_already, parse_root, replaced,
 };
+use crate::cluster_version::Level;
 use crate::credentials::is_fast;
 use crate::limits::{ACCESS_KEY_MAX_BYTES, HASH_MAX_BYTES, USERS_MAX_COUNT};
 use crate::registry::{ApiUser, NewUser, Registry, RegistryError, Row, RowChange, RowKey, UserChange};
@@ -30,7 +31,13 @@ impl Registry {
         check_room("association", tenant.users().len(), USERS_MAX_COUNT, "API users")?;
         check_key_hash(&user.secret_hash)?;
         check_text("Description", &user.description)?;
+        let name = user
+            .created_by
+            .as_ref()
+            .filter(|_| self.cluster_version() >= Level::V0_4);
+        let creator = name.and_then(|name| self.association_state(association)?.account_named(name));
         Ok(done(vec![RowChange::Put(Row::User(ApiUser {
+            creator_account: creator.map(|account| account.id),
             association,
             access_key: key.clone(),
             secret_hash: user.secret_hash.clone(),
@@ -42,6 +49,7 @@ impl Registry {
             expires_at: user.expires_at.map(parse_expiry).transpose()?.flatten(),
             created_at: user.created_at,
             created_by: user.created_by.clone(),
+            guards: user.guards.clone(),
         }))]))
     }
 
@@ -57,6 +65,8 @@ impl Registry {
             check_key_hash(hash)?;
             new.secret_hash.clone_from(hash);
             new.secret_version += 1;
+            // Those who knew the old secret cannot use the API user any more.
+            new.guards = None;
         }
         if let Some(root) = &change.root {
             new.root = parse_root("Root", root)?;
@@ -65,6 +75,7 @@ impl Registry {
             check_text("Description", description)?;
             new.description.clone_from(description);
         }
+        new.guards = change.guards.clone().or(new.guards);
         new.scopes = change.scopes.unwrap_or(old.scopes);
         new.enabled = change.enabled.unwrap_or(old.enabled);
         if let Some(expires_at) = change.expires_at {

@@ -167,7 +167,8 @@ fn check_mail<'a>(
 }
 
 /// Returns true for a usual address. With `%`, `!` or quotes, it might be routed to another domain.
-fn is_mail_address(address: &str) -> bool {
+#[must_use]
+pub fn is_mail_address(address: &str) -> bool {
     let has_words = |text: &str, signs: &[u8]| {
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || signs.contains(&byte);
         text.split('.')

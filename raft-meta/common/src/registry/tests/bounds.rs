@@ -22,6 +22,7 @@ fn an_association_has_so_many_users_and_no_more() {
     let create = |number: usize| RegistryCommand::CreateUser {
         association: key(1),
         user: NewUser {
+            guards: None,
             access_key: format!("AK_{number}"),
             secret_hash: HASH.to_owned(),
             scopes: Scopes::all(),

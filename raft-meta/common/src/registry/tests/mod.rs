@@ -54,6 +54,7 @@ pub(super) fn registry(count: u128) -> Registry {
 
 pub(super) fn account(username: &str) -> NewAccount {
     NewAccount {
+        file_rights: Default::default(),
         username: username.to_owned(),
         access: Access::ReadWrite,
         chroot: "/".to_owned(),

@@ -8,6 +8,7 @@ const NODE: u64 = 7;
 fn own(association: u128) -> Registry {
     let mut own = registry(0);
     let user = NewUser {
+        guards: None,
         access_key: "AK_1".to_owned(),
         secret_hash: HASH.to_owned(),
         scopes: Scopes::all(),

@@ -4,6 +4,7 @@ use super::*;
 
 fn user(access_key: &str) -> NewUser {
     NewUser {
+        guards: None,
         access_key: access_key.to_owned(),
         secret_hash: HASH.to_owned(),
         scopes: Scopes::all(),

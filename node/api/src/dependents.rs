@@ -1,0 +1,448 @@
+//! `…/dependents`: what depends on an account or API user, and its transfer to another owner.
+//!
+//! A job acts with the present rights of its owner: an account, an API user, or the association itself.
+
+use std::rc::Rc;
+
+use filegrid_auth::{Principal, RegistryWriter, Scope, account_of_creator, missing_right};
+use filegrid_base::error::Error;
+use filegrid_common::registry::{
+    ASSOCIATION_OWNER, Account, ApiUser, Registry, RegistryCommand, Resource, ResourceChange, ResourceKind,
+    Webhook, WebhookChange,
+};
+use filegrid_http::exchange::Exchange;
+use filegrid_tree::AssociationId;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use crate::accounts::account_id;
+use crate::admin::{Admin, association_key};
+use crate::request::body;
+use crate::resources::needed_scopes;
+use crate::router::{GET, Route, RouteRules};
+use crate::users::json::find_user;
+use crate::{Api, require_all, sees_root, shown_root};
+
+/// Kinds of resources that stop when their owner loses a right.
+const JOB_KINDS: [ResourceKind; 5] = [
+    ResourceKind::Flow,
+    ResourceKind::Expectation,
+    ResourceKind::Mirror,
+    ResourceKind::Retention,
+    ResourceKind::Target,
+];
+
+/// Webhook or resource that acts for an owner.
+#[derive(Clone, Copy)]
+enum Job<'r> {
+    Webhook(&'r Webhook),
+    Resource(&'r Resource),
+}
+
+/// Job that is enabled, and does nothing because its owner has lost a right.
+pub struct StoppedJob {
+    /// ID of the webhook or resource.
+    pub id: Uuid,
+    /// Its kind, such as `flow`.
+    pub kind: &'static str,
+    /// Its description.
+    pub description: String,
+    /// Its root directory in the tree.
+    pub root: String,
+    /// Owner, and what the owner lacks.
+    pub reason: String,
+}
+
+/// User on whom something depends.
+struct Owner {
+    association: AssociationId,
+    name: String,
+    account: Option<u64>,
+}
+
+/// Object that depends on a user, or that the user has created.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct DependentJson {
+    kind: &'static str,
+    /// Null for an object that the caller may not see.
+    id: Option<String>,
+    description: Option<String>,
+    /// What happens to it without the user: it `stops`, `ends` for good, or `continues`.
+    effect: &'static str,
+    can_take_over: bool,
+}
+
+#[derive(Serialize)]
+struct DependentsJson {
+    items: Vec<DependentJson>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct TakeOverRequest {
+    #[serde(default)]
+    owner: Option<NewOwner>,
+    /// IDs of the jobs; all that the caller can take over if absent.
+    #[serde(default)]
+    ids: Option<Vec<Uuid>>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum NewOwner {
+    Association,
+    Me,
+}
+
+impl<'r> Job<'r> {
+    fn all(registry: &'r Registry, association: AssociationId) -> impl Iterator<Item = Self> {
+        let resources = JOB_KINDS
+            .into_iter()
+            .flat_map(move |kind| registry.resources_of(association, kind));
+        let webhooks = registry
+            .association_state(association)
+            .into_iter()
+            .flat_map(|state| state.webhooks());
+        resources
+            .map(|resource| Self::Resource(resource))
+            .chain(webhooks.map(|webhook| Self::Webhook(webhook)))
+    }
+
+    /// Returns ID, kind, owner and root, and true if the job is enabled.
+    fn facts(self) -> (Uuid, &'static str, &'r str, &'r str, bool) {
+        match self {
+            Self::Webhook(row) => (row.id, "webhook", &row.created_by, &row.root, row.enabled),
+            Self::Resource(row) => (row.id, row.kind.name(), &row.created_by, &row.root, row.enabled),
+        }
+    }
+
+    fn description(self) -> String {
+        match self {
+            Self::Webhook(webhook) => webhook.description.clone(),
+            Self::Resource(resource) => description_of(resource),
+        }
+    }
+
+    fn needed_scopes(self) -> Result<Vec<Scope>, Error> {
+        match self {
+            Self::Webhook(webhook) => Ok(filegrid_webhooks::needed_scopes(webhook)),
+            Self::Resource(resource) => needed_scopes(resource),
+        }
+    }
+
+    /// Checks that the caller could have created the job.
+    fn require_rights(self, caller: Option<&Principal>) -> Result<(), Error> {
+        let Some(caller) = caller else {
+            return Ok(());
+        };
+        let (id, kind, _, root, _) = self.facts();
+        if !sees_root(caller, root) {
+            return Err(Error::NotFound(format!("the {kind} {id} does not exist")));
+        }
+        require_all(caller, &self.needed_scopes()?)
+    }
+
+    fn transfer(self, association: AssociationId, owner: String) -> RegistryCommand {
+        let (id, created_by) = (self.facts().0, Some(owner));
+        match self {
+            Self::Webhook(_) => {
+                let change = WebhookChange {
+                    created_by,
+                    ..WebhookChange::default()
+                };
+                RegistryCommand::UpdateWebhook {
+                    association,
+                    id,
+                    change,
+                }
+            }
+            Self::Resource(resource) => {
+                let expected_revision = Some(resource.revision);
+                let change = ResourceChange {
+                    created_by,
+                    expected_revision,
+                    ..ResourceChange::default()
+                };
+                RegistryCommand::UpdateResource {
+                    association,
+                    id,
+                    change,
+                }
+            }
+        }
+    }
+}
+
+fn description_of(resource: &Resource) -> String {
+    let settings: serde_json::Value = serde_json::from_str(&resource.settings).unwrap_or_default();
+    let field = if resource.kind == ResourceKind::Provider {
+        "name"
+    } else {
+        "description"
+    };
+    settings
+        .get(field)
+        .and_then(|text| text.as_str())
+        .unwrap_or_default()
+        .to_owned()
+}
+
+impl Owner {
+    fn of_account(account: &Account) -> Self {
+        Self {
+            association: account.association,
+            name: account.username.clone(),
+            account: Some(account.id),
+        }
+    }
+
+    fn of_user(user: &ApiUser) -> Self {
+        Self {
+            association: user.association,
+            name: user.access_key.clone(),
+            account: None,
+        }
+    }
+
+    fn owns(&self, created_by: &str) -> bool {
+        match self.account {
+            None => created_by == self.name,
+            account => account_of_creator(created_by) == account,
+        }
+    }
+}
+
+/// Returns the jobs of an association that are stopped because their owner has lost a right.
+#[must_use]
+pub fn stopped_jobs(registry: &Registry, association: AssociationId) -> Vec<StoppedJob> {
+    let stopped = Job::all(registry, association).filter_map(|job| {
+        let (id, kind, owner, root, is_enabled) = job.facts();
+        let scopes = is_enabled.then(|| job.needed_scopes().ok()).flatten()?;
+        let lacks = missing_right(registry, association, owner, root, &scopes)?;
+        Some(StoppedJob {
+            id,
+            kind,
+            description: job.description(),
+            root: root.to_owned(),
+            reason: format!("its owner {owner} {lacks}; another user must take it over"),
+        })
+    });
+    stopped.collect()
+}
+
+/// Returns true if an object of the association stays its own when the caller changes it.
+///
+/// A caller with an end date becomes the owner instead, or the change would outlast that date.
+pub(crate) fn stays_with_association(registry: &Registry, caller: &Principal, created_by: &str) -> bool {
+    created_by == ASSOCIATION_OWNER && caller.owner_ends_ms(registry).is_none()
+}
+
+/// Returns what depends on a user, as far as the caller may know it. `None` is the operator.
+fn dependents_of(registry: &Registry, caller: Option<&Principal>, owner: &Owner) -> DependentsJson {
+    let association = owner.association;
+    let item = |(kind, effect), is_seen: bool, id: &dyn ToString, description| DependentJson {
+        kind,
+        id: is_seen.then(|| id.to_string()),
+        description: is_seen.then_some(description),
+        effect,
+        can_take_over: false,
+    };
+    let may_see = |root: &str, scope: Scope| {
+        caller.is_none_or(|caller| sees_root(caller, root) && caller.scopes.has(scope))
+    };
+    let jobs = Job::all(registry, association)
+        .filter(|job| owner.owns(job.facts().2))
+        .map(|job| {
+            let (id, kind, _, root, _) = job.facts();
+            let scope = job
+                .needed_scopes()
+                .ok()
+                .and_then(|scopes| scopes.first().copied());
+            DependentJson {
+                can_take_over: job.require_rights(caller).is_ok(),
+                ..item(
+                    (kind, "stops"),
+                    scope.is_some_and(|scope| may_see(root, scope)),
+                    &id,
+                    job.description(),
+                )
+            }
+        });
+    let of_kind = |kind| registry.resources_of(association, kind);
+    let is_own_share = |share: &Resource| {
+        share.account == owner.account && (owner.account.is_some() || share.created_by == owner.name)
+    };
+    let shares = of_kind(ResourceKind::Share)
+        .filter(|share| is_own_share(share))
+        .map(|share| {
+            let is_seen =
+                caller.is_none_or(Principal::sees_all_shares) && may_see(&share.root, Scope::ShareManage);
+            item(("share link", "ends"), is_seen, &share.id, description_of(share))
+        });
+    let providers = of_kind(ResourceKind::Provider)
+        .filter(|provider| owner.owns(&provider.created_by))
+        .map(|provider| {
+            let is_seen = may_see(&provider.root, Scope::AccountCreate);
+            item(
+                ("provider", "continues"),
+                is_seen,
+                &provider.id,
+                description_of(provider),
+            )
+        });
+    let users = registry
+        .association_state(association)
+        .into_iter()
+        .flat_map(|state| state.users());
+    let users = users
+        .filter(|user| match user.creator_account {
+            Some(id) => owner.account == Some(id),
+            None => user.created_by.as_ref() == Some(&owner.name),
+        })
+        .map(|user| {
+            let is_seen = caller.is_none_or(|caller| {
+                caller.scopes.has(Scope::UserManage) && shown_root(caller, &user.root).is_some()
+            });
+            item(
+                ("API user", "continues"),
+                is_seen,
+                &user.access_key,
+                user.description.clone(),
+            )
+        });
+    DependentsJson {
+        items: jobs.chain(shares).chain(providers).chain(users).collect(),
+    }
+}
+
+/// Returns the routes. Every node has the registry.
+pub(crate) fn routes() -> Vec<Route<Api>> {
+    let accounts = |scopes| RouteRules::managing("accounts", scopes).local();
+    let users = RouteRules::managing("users", &[Scope::UserManage]).local();
+    let (reads, changes) = (
+        accounts(&[Scope::AccountGet, Scope::AccountUpdate, Scope::AccountDelete]),
+        accounts(&[Scope::AccountUpdate, Scope::AccountDelete]),
+    );
+    vec![
+        reads.user(
+            GET,
+            "/ftpaccounts/id/{id}/dependents",
+            Api::serve_dependents_of_account,
+        ),
+        changes.user(
+            "POST",
+            "/ftpaccounts/id/{id}/dependents/take-over",
+            Api::serve_dependents_of_account,
+        ),
+        users.user(
+            GET,
+            "/users/{access_key}/dependents",
+            Api::serve_dependents_of_user,
+        ),
+        users.user(
+            "POST",
+            "/users/{access_key}/dependents/take-over",
+            Api::serve_dependents_of_user,
+        ),
+    ]
+}
+
+/// Gives the jobs of a user another owner, one after the other.
+async fn take_over(
+    registrar: &RegistryWriter,
+    exchange: &mut Exchange,
+    caller: Option<&Principal>,
+    owner: &Owner,
+) -> Result<(), Error> {
+    let request: TakeOverRequest = body::read(exchange).await?;
+    let registry = registrar.current();
+    let has_end = caller.is_some_and(|caller| !stays_with_association(&registry, caller, ASSOCIATION_OWNER));
+    let new_owner = match (request.owner, caller) {
+        (None | Some(NewOwner::Association), _) if !has_end => ASSOCIATION_OWNER.to_owned(),
+        (None | Some(NewOwner::Me), Some(caller)) => caller.creator_name(),
+        (_, None) => {
+            return Err(Error::BadRequest(
+                "owner: an operator can own no job of an association".to_owned(),
+            ));
+        }
+        (Some(NewOwner::Association), Some(_)) => {
+            let detail = "owner: a job of the association would outlast your end date; take it over yourself";
+            return Err(Error::Forbidden(detail.to_owned()));
+        }
+    };
+    let mut jobs: Vec<_> = Job::all(&registry, owner.association)
+        .filter(|job| owner.owns(job.facts().2))
+        .collect();
+    if let Some(ids) = &request.ids {
+        jobs.retain(|job| ids.contains(&job.facts().0));
+        if let Some(id) = ids.iter().find(|id| jobs.iter().all(|job| job.facts().0 != **id)) {
+            return Err(Error::NotFound(format!("ids: this user has no job {id}")));
+        }
+        jobs.iter().try_for_each(|job| job.require_rights(caller))?;
+    }
+    for job in jobs.into_iter().filter(|job| job.require_rights(caller).is_ok()) {
+        let command = job.transfer(owner.association, new_owner.clone());
+        registrar.submit_by(exchange.author(), command).await?;
+    }
+    Ok(())
+}
+
+/// Lists the dependents of a user, after a `POST` has transferred some.
+async fn serve(
+    registrar: &RegistryWriter,
+    exchange: &mut Exchange,
+    caller: Option<&Principal>,
+    owner: &Owner,
+) -> Result<DependentsJson, Error> {
+    if exchange.head().method() == "POST" {
+        take_over(registrar, exchange, caller, owner).await?;
+    }
+    Ok(dependents_of(&registrar.current(), caller, owner))
+}
+
+impl Api {
+    async fn serve_dependents_of_account(
+        &self,
+        exchange: &mut Exchange,
+        caller: Rc<Principal>,
+    ) -> Result<(), Error> {
+        let owner = Owner::of_account(&*self.visible_account(&caller, account_id(exchange.parameter(0))?)?);
+        let dependents = serve(&self.registrar, exchange, Some(&caller), &owner).await?;
+        self.json_of(exchange, &dependents).await
+    }
+
+    async fn serve_dependents_of_user(
+        &self,
+        exchange: &mut Exchange,
+        caller: Rc<Principal>,
+    ) -> Result<(), Error> {
+        let owner = Owner::of_user(&*self.visible_user(&caller, exchange.parameter(0))?);
+        let dependents = serve(&self.registrar, exchange, Some(&caller), &owner).await?;
+        self.json_of(exchange, &dependents).await
+    }
+}
+
+impl Admin {
+    pub(crate) async fn serve_dependents_of_account(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        let (association, id) = (association_key(exchange)?, account_id(exchange.parameter(1))?);
+        let owner = self
+            .registrar
+            .current()
+            .account(association, id)
+            .map(|account| Owner::of_account(account));
+        let owner = owner.ok_or_else(|| Error::NotFound(format!("the account {id} does not exist")))?;
+        let dependents = serve(&self.registrar, exchange, None, &owner).await?;
+        self.json_of(exchange, &dependents).await
+    }
+
+    pub(crate) async fn serve_dependents_of_user(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        let owner = Owner::of_user(find_user(
+            &self.registrar.current(),
+            association_key(exchange)?,
+            exchange.parameter(1),
+        )?);
+        let dependents = serve(&self.registrar, exchange, None, &owner).await?;
+        self.json_of(exchange, &dependents).await
+    }
+}
