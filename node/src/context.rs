@@ -104,3 +104,15 @@ pub(crate) struct NodeContext {
     /// Number of shards whose scrub is in a round.
     pub scrubbing: AtomicU64,
 }
+
+impl NodeContext {
+    /// Returns the services that run jobs.
+    pub(crate) fn engines(&self) -> filegrid_api::Engines {
+        filegrid_api::Engines {
+            webhooks: Arc::clone(&self.webhooks),
+            targets: Arc::clone(&self.targets),
+            lifecycle: Arc::clone(&self.lifecycle),
+            providers: Arc::clone(&self.providers),
+        }
+    }
+}

@@ -146,6 +146,30 @@ impl Host {
         self.nodes.with_front(|front| front.announce());
     }
 
+    /// Returns the address at which a browser creates the administrator; `None` unless this is the first start.
+    #[must_use]
+    pub fn setup_url(&self) -> Option<String> {
+        let association = self.first.as_ref()?.keys.association;
+        let context = self
+            .nodes
+            .with_front(|front| std::sync::Arc::clone(&front.context))?;
+        let token = filegrid_api::setup_token(&context.registrar, association).ok()?;
+        let local = |scheme: &str, address: std::net::SocketAddr| match address.ip().is_unspecified() {
+            true => format!("{scheme}://localhost:{}", address.port()),
+            false => format!("{scheme}://{address}"),
+        };
+        let (http, https) = (self.addresses.http, self.addresses.https);
+        let base = context
+            .config
+            .external_url
+            .clone()
+            .or_else(|| Some(local("http", http?)));
+        Some(format!(
+            "{}/#setup={token}",
+            base.or_else(|| Some(local("https", https?)))?
+        ))
+    }
+
     /// Reloads the certificates, the only files that can change while the node runs.
     ///
     /// Also repeats a failed order of a certificate.

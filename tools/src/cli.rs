@@ -10,6 +10,7 @@ mod limits;
 mod may_stop;
 mod named_operator;
 mod node;
+mod overview;
 mod rebalance;
 mod secrets_key;
 
@@ -154,6 +155,10 @@ enum Topic {
     Session(Session),
     /// Search the history: changes, downloads, logins and refusals, the newest first.
     History(History),
+    /// List the webhooks, flows and other jobs that do not work, with cause and remedy.
+    Jobs,
+    /// Show the sums of uploads, downloads and failures.
+    Traffic(overview::Traffic),
     /// Show the expectations of all associations: files that are due by a deadline.
     #[command(subcommand)]
     Expectation(Expectation),
@@ -427,6 +432,8 @@ impl Cli {
             Topic::Session(Session::List) => self.admin_client()?.list_sessions(),
             Topic::Session(Session::End { id }) => self.admin_client()?.end_session(id),
             Topic::History(command) => command.run(&self.admin_client()?, self.json),
+            Topic::Jobs => overview::list_jobs(&self.admin_client()?),
+            Topic::Traffic(command) => command.run(&self.admin_client()?),
             Topic::Expectation(Expectation::List) => self.admin_client()?.list_expectations(),
             Topic::Flow(Flow::List) => self.admin_client()?.list_flows(),
             Topic::Failures => self.admin_client()?.list_failures(),

@@ -77,7 +77,7 @@ fn time_of(event: &Value) -> i64 {
 }
 
 /// Returns the output of a command that has printed everything. A reader that has ended is no error.
-fn printed(result: std::io::Result<()>) -> Result<CommandOutput, String> {
+pub(crate) fn printed(result: std::io::Result<()>) -> Result<CommandOutput, String> {
     match result {
         Err(error) if error.kind() != ErrorKind::BrokenPipe => {
             Err(format!("the output is incomplete: {error}"))

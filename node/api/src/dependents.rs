@@ -4,11 +4,11 @@
 
 use std::rc::Rc;
 
-use filegrid_auth::{Principal, RegistryWriter, Scope, account_of_creator, missing_right};
+use filegrid_auth::{Principal, RegistryWriter, Scope, account_of_creator};
 use filegrid_base::error::Error;
 use filegrid_common::registry::{
     ASSOCIATION_OWNER, Account, ApiUser, Registry, RegistryCommand, Resource, ResourceChange, ResourceKind,
-    Webhook, WebhookChange,
+    WebhookChange,
 };
 use filegrid_http::exchange::Exchange;
 use filegrid_tree::AssociationId;
@@ -17,41 +17,11 @@ use uuid::Uuid;
 
 use crate::accounts::account_id;
 use crate::admin::{Admin, association_key};
+use crate::jobs::{Job, description_of};
 use crate::request::body;
-use crate::resources::needed_scopes;
 use crate::router::{GET, Route, RouteRules};
 use crate::users::json::find_user;
 use crate::{Api, require_all, sees_root, shown_root};
-
-/// Kinds of resources that stop when their owner loses a right.
-const JOB_KINDS: [ResourceKind; 5] = [
-    ResourceKind::Flow,
-    ResourceKind::Expectation,
-    ResourceKind::Mirror,
-    ResourceKind::Retention,
-    ResourceKind::Target,
-];
-
-/// Webhook or resource that acts for an owner.
-#[derive(Clone, Copy)]
-enum Job<'r> {
-    Webhook(&'r Webhook),
-    Resource(&'r Resource),
-}
-
-/// Job that is enabled, and does nothing because its owner has lost a right.
-pub struct StoppedJob {
-    /// ID of the webhook or resource.
-    pub id: Uuid,
-    /// Its kind, such as `flow`.
-    pub kind: &'static str,
-    /// Its description.
-    pub description: String,
-    /// Its root directory in the tree.
-    pub root: String,
-    /// Owner, and what the owner lacks.
-    pub reason: String,
-}
 
 /// User on whom something depends.
 struct Owner {
@@ -95,42 +65,7 @@ enum NewOwner {
     Me,
 }
 
-impl<'r> Job<'r> {
-    fn all(registry: &'r Registry, association: AssociationId) -> impl Iterator<Item = Self> {
-        let resources = JOB_KINDS
-            .into_iter()
-            .flat_map(move |kind| registry.resources_of(association, kind));
-        let webhooks = registry
-            .association_state(association)
-            .into_iter()
-            .flat_map(|state| state.webhooks());
-        resources
-            .map(|resource| Self::Resource(resource))
-            .chain(webhooks.map(|webhook| Self::Webhook(webhook)))
-    }
-
-    /// Returns ID, kind, owner and root, and true if the job is enabled.
-    fn facts(self) -> (Uuid, &'static str, &'r str, &'r str, bool) {
-        match self {
-            Self::Webhook(row) => (row.id, "webhook", &row.created_by, &row.root, row.enabled),
-            Self::Resource(row) => (row.id, row.kind.name(), &row.created_by, &row.root, row.enabled),
-        }
-    }
-
-    fn description(self) -> String {
-        match self {
-            Self::Webhook(webhook) => webhook.description.clone(),
-            Self::Resource(resource) => description_of(resource),
-        }
-    }
-
-    fn needed_scopes(self) -> Result<Vec<Scope>, Error> {
-        match self {
-            Self::Webhook(webhook) => Ok(filegrid_webhooks::needed_scopes(webhook)),
-            Self::Resource(resource) => needed_scopes(resource),
-        }
-    }
-
+impl Job<'_> {
     /// Checks that the caller could have created the job.
     fn require_rights(self, caller: Option<&Principal>) -> Result<(), Error> {
         let Some(caller) = caller else {
@@ -174,20 +109,6 @@ impl<'r> Job<'r> {
     }
 }
 
-fn description_of(resource: &Resource) -> String {
-    let settings: serde_json::Value = serde_json::from_str(&resource.settings).unwrap_or_default();
-    let field = if resource.kind == ResourceKind::Provider {
-        "name"
-    } else {
-        "description"
-    };
-    settings
-        .get(field)
-        .and_then(|text| text.as_str())
-        .unwrap_or_default()
-        .to_owned()
-}
-
 impl Owner {
     fn of_account(account: &Account) -> Self {
         Self {
@@ -211,24 +132,6 @@ impl Owner {
             account => account_of_creator(created_by) == account,
         }
     }
-}
-
-/// Returns the jobs of an association that are stopped because their owner has lost a right.
-#[must_use]
-pub fn stopped_jobs(registry: &Registry, association: AssociationId) -> Vec<StoppedJob> {
-    let stopped = Job::all(registry, association).filter_map(|job| {
-        let (id, kind, owner, root, is_enabled) = job.facts();
-        let scopes = is_enabled.then(|| job.needed_scopes().ok()).flatten()?;
-        let lacks = missing_right(registry, association, owner, root, &scopes)?;
-        Some(StoppedJob {
-            id,
-            kind,
-            description: job.description(),
-            root: root.to_owned(),
-            reason: format!("its owner {owner} {lacks}; another user must take it over"),
-        })
-    });
-    stopped.collect()
 }
 
 /// Returns true if an object of the association stays its own when the caller changes it.

@@ -16,6 +16,7 @@ mod download;
 mod events;
 mod health;
 mod home_node;
+mod jobs;
 pub mod limits;
 mod list;
 mod listeners;
@@ -64,12 +65,13 @@ use self::upload::tus;
 
 pub use self::admin::Admin;
 pub use self::connection::{PublicHostKey, ServicePorts};
-pub use self::dependents::{StoppedJob, stopped_jobs};
 pub use self::events::send_activities;
 pub use self::health::HealthService;
+pub use self::jobs::JobOverview;
 pub use self::list::tree::write_entry;
 pub use self::listeners::HttpServer;
 pub use self::login::people::apply_provider_rules;
+pub use self::login::setup_token;
 pub use self::openapi::{client_document, operator_document};
 
 /// Settings of the REST API. `node/filegrid.toml` documents them.

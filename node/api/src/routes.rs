@@ -87,6 +87,11 @@ fn tree() -> Vec<Route<Api>> {
         bin.files("POST", "/bin/{id}/restore", Api::restore_from_bin),
         events.user(GET, "/events", Api::read_events),
         history.files(GET, "/history", Api::read_history),
+        RouteRules::relayed("history", &[Scope::HistoryRead])
+            .only(crate::events::TRAFFIC_QUERY)
+            .user(GET, "/traffic", Api::read_traffic),
+        // The handler shows each kind of job to those who have its scope.
+        RouteRules::relayed("jobs", &[]).user(GET, "/jobs", Api::list_jobs),
     ]
 }
 
@@ -98,6 +103,7 @@ fn logins() -> Vec<Route<Api>> {
         rules("login").user("POST", "/apiaccess/renew", Api::renew_token),
         RouteRules::new("login").open("POST", "/apiaccess/reset", Api::request_reset),
         RouteRules::new("login").open("POST", "/apiaccess/password", Api::accept_invitation),
+        RouteRules::new("login").open("POST", "/apiaccess/setup", Api::set_up),
         RouteRules::new("logout").open("GET", "/apiaccess/oidc/{id}/logout", Api::sign_off),
         rules("logout").open("POST", "/apiaccess/logout", Api::logout),
         RouteRules::new("login")
@@ -159,6 +165,9 @@ fn accounts() -> Vec<Route<Api>> {
         RouteRules::managing("accounts", &[Scope::AccountList])
             .paged()
             .user(GET, "/ftpaccounts/usage", Api::list_usage),
+        RouteRules::managing("accounts", &[Scope::AccountList])
+            .only(crate::accounts::SEARCH_QUERY)
+            .user(GET, "/ftpaccounts/search", Api::search_accounts),
     ]
 }
 

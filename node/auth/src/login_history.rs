@@ -9,11 +9,13 @@ use filegrid_base::error::Error;
 use filegrid_base::history::{Activity, ActivityBuffer, ActivityKind, EventClient};
 use filegrid_base::metrics::{self, ClientProtocol};
 use filegrid_base::{access_log::RequestId, clock};
+use filegrid_common::cluster_version::Level;
 use filegrid_tree::{AssociationId, Protocol};
 use parking_lot::Mutex;
 use serde_json::json;
 
 use super::Login;
+use crate::AccountPrincipal;
 use crate::limits::{
     BASIC_LOGINS_INTERVAL_MS, FAILED_LOGINS_INTERVAL_MS, LOGIN_NAME_SHOWN_BYTES, REPEATED_LOGINS_MAX_COUNT,
 };
@@ -66,6 +68,8 @@ pub struct LoginAttempt<'a> {
 struct LoginEvent {
     association: AssociationId,
     account: Option<u64>,
+    /// Root of the account, whose administrators see the login; empty if only those of `/` do.
+    root: String,
     actor: &'static str,
     name: String,
     protocol: Protocol,
@@ -85,6 +89,7 @@ impl LoginEvent {
         };
         Activity {
             account: self.account,
+            path: &self.root,
             ..Activity::new(kind, clock::now_ms(), client, facts)
         }
     }
@@ -103,14 +108,17 @@ struct Failures {
     latest: LoginEvent,
 }
 
+/// Association, account and network. Unknown names count together.
+type FailureKey = (AssociationId, Option<u64>, Option<IpAddr>);
+
 /// Association, account and address.
 type BasicClient = (AssociationId, Option<u64>, IpAddr);
 
 /// Logins whose repetitions get no event of their own.
 #[derive(Default)]
 pub(super) struct RepeatedLogins {
-    /// Failures by association and network. Those of networks that find no room count together.
-    failures: Mutex<HashMap<(AssociationId, Option<IpAddr>), Failures>>,
+    /// Failures by account and network. Those that find no room count together.
+    failures: Mutex<HashMap<FailureKey, Failures>>,
     /// Time of the last event of each account and address with Basic authentication.
     basic: Mutex<HashMap<BasicClient, i64>>,
 }
@@ -121,7 +129,44 @@ impl Login {
         if let Some(error) = error {
             return self.note_failure(attempt, error);
         }
-        let event = self.event_of(attempt);
+        self.note_success(attempt, &json!({})).await;
+    }
+
+    /// Reports a login with a password, and names the app password or the kind of code that it has used.
+    pub async fn note_password(
+        &self,
+        attempt: &LoginAttempt<'_>,
+        result: &Result<AccountPrincipal, Error>,
+        code: Option<&str>,
+    ) {
+        let account = match result {
+            Ok(account) => account,
+            Err(error) => return self.note_failure(attempt, error),
+        };
+        let registry = self.registry.current();
+        let logins = registry
+            .account(account.association, account.id)
+            .map(|stored| &stored.logins);
+        let mut passwords = logins.iter().flat_map(|logins| &logins.app_passwords);
+        let credential = match (passwords.find(|one| Some(one.id) == account.app_password), code) {
+            (Some(password), _) => {
+                json!({"credential": {"kind": "appPassword", "id": password.id, "name": password.name}})
+            }
+            (None, Some(code)) if logins.is_some_and(|logins| logins.totp.is_some()) => {
+                let is_totp = code.chars().filter(|letter| !letter.is_whitespace()).count() == 6;
+                json!({"credential": {"kind": if is_totp { "code" } else { "recoveryCode" }}})
+            }
+            (None, _) => json!({}),
+        };
+        self.note_success(attempt, &credential).await;
+    }
+
+    /// Reports a successful login, with the fields of an object as further facts.
+    pub async fn note_success(&self, attempt: &LoginAttempt<'_>, facts: &serde_json::Value) {
+        let mut event = self.event_of(attempt);
+        for (field, value) in facts.as_object().into_iter().flatten() {
+            event.set(field, value.clone());
+        }
         match attempt.method {
             LoginMethod::Basic if !self.is_first_of_hour(&event) => return,
             LoginMethod::Basic | LoginMethod::External => {}
@@ -169,9 +214,9 @@ impl Login {
         let mut event = self.event_of(attempt);
         event.set("reason", error.to_string());
         let mut all = self.repeated.failures.lock();
-        let mut key = (event.association, Some(network(event.address)));
+        let mut key = (event.association, event.account, Some(network(event.address)));
         if all.len() >= REPEATED_LOGINS_MAX_COUNT && !all.contains_key(&key) {
-            key.1 = None;
+            key = (event.association, None, None);
         }
         if let Some(failures) = all.get_mut(&key) {
             (failures.count, failures.latest) = (failures.count + 1, event);
@@ -269,6 +314,11 @@ impl Login {
         LoginEvent {
             association: association.unwrap_or(AssociationId::NIL),
             account: account.as_ref().map(|account| account.id),
+            root: account
+                .as_ref()
+                .filter(|_| registry.cluster_version() >= Level::V0_4)
+                .map(|account| account.chroot.clone())
+                .unwrap_or_default(),
             actor,
             name: account.map_or_else(|| sent.to_string(), |account| account.username.clone()),
             protocol: attempt.protocol,

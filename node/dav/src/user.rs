@@ -68,7 +68,7 @@ async fn log_in(
     // The node that relays a request has reported its login.
     if !exchange.is_relayed() {
         let attempt = exchange.login_attempt(LoginName::Account(&name), LoginMethod::Basic, Protocol::WebDav);
-        login.note_attempt(&attempt, account.as_ref().err()).await;
+        login.note_password(&attempt, &account, None).await;
     }
     login.account_rights(&account?)
 }

@@ -2,11 +2,13 @@
 
 use filegrid_auth::Scope;
 use filegrid_base::error::Error;
+use filegrid_base::history::ActivityKind;
 use filegrid_common::registry::{Right, Rights};
 use filegrid_store::{ChangeId, DeletedEntry};
 use filegrid_tree::{Command, Deletion, Row, TreePath};
 
 use crate::UserFiles;
+use crate::limits::NOTED_PURGES_MAX_COUNT;
 
 /// Entries that are read in one step, or removed by one change.
 const STEP_COUNT: usize = 250;
@@ -129,8 +131,10 @@ impl UserBin<'_> {
     ///
     /// As for [`UserBin::restore`].
     pub async fn purge(&self, id: String) -> Result<(), Error> {
-        self.old_path(&id)?;
-        self.purge_all(vec![id]).await
+        let path = self.old_path(&id)?;
+        self.purge_all(vec![id]).await?;
+        self.files.note_use(ActivityKind::FilePurged, path.as_str(), "");
+        Ok(())
     }
 
     /// Removes all entries that the user sees for good.
@@ -139,15 +143,26 @@ impl UserBin<'_> {
     ///
     /// Those of [`UserFiles::change`].
     pub async fn empty(&self) -> Result<(), Error> {
-        if self.files.root().is_root() && self.files.view().is_none() {
-            return self.commit(Command::EmptyBin).await.map(drop);
-        }
-        let mut last = None;
+        let sees_all = self.files.root().is_root() && self.files.view().is_none();
+        let (mut last, mut count) = (None, 0);
         while let Some(items) = self.next(&mut last, STEP_COUNT).await? {
             if !items.is_empty() {
-                self.purge_all(items.into_iter().rev().map(|item| item.id).collect())
+                self.purge_all(items.iter().rev().map(|item| item.id.clone()).collect())
                     .await?;
             }
+            for item in &items {
+                self.files
+                    .note_use(ActivityKind::FilePurged, &item.deletion.path, "");
+            }
+            count += items.len();
+            if sees_all && count >= NOTED_PURGES_MAX_COUNT {
+                // One change removes the rest, and one event stands for it.
+                self.files.note_use(ActivityKind::FilePurged, "/", "");
+                break;
+            }
+        }
+        if sees_all {
+            self.commit(Command::EmptyBin).await?;
         }
         Ok(())
     }

@@ -167,3 +167,12 @@ pub(crate) const HISTORY_PAGE_TIMEOUT: Duration = Duration::from_secs(2);
 pub const TALLY_FILES_MAX_COUNT: usize = 100_000;
 /// Characters of the message on the page of a share link: a short letter. Every node has all in memory.
 pub(crate) const SHARE_MESSAGE_MAX_COUNT: usize = 1000;
+
+/// Newest entries of a whole bin that get an event each when it is emptied. More would delay the request.
+pub(crate) const NOTED_PURGES_MAX_COUNT: usize = 1000;
+/// Names that the timeline of a file follows. Each costs a search of the history.
+pub(crate) const TIMELINE_NAMES_MAX_COUNT: usize = 16;
+/// Hours with transfers whose sums are kept: at least 13 months. A count is safe from a wrong clock.
+pub(crate) const TRAFFIC_HOURS_MAX_COUNT: u32 = 400 * 24;
+/// Accounts whose latest upload is kept beside the sums, for the overview.
+pub(crate) const TRAFFIC_SENDERS_MAX_COUNT: usize = 20;

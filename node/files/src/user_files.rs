@@ -262,18 +262,31 @@ impl UserFiles {
                 "cannot change an entry of the bin without checking its owner".to_owned(),
             ));
         }
-        let is_long = matches!(command, Command::Copy { .. });
+        let copies = match &command {
+            Command::Copy { copies, .. } => Some(copies.clone()),
+            _ => None,
+        };
         let source = ChangeSource {
             conditions,
             ..self.source()
         };
         let committed = self.commit_from(source, command, Vec::new(), Vec::new());
-        if !is_long {
+        let Some(copies) = copies else {
             return Ok(committed.await?);
-        }
+        };
         // A copy takes many steps, which end when nobody waits for them.
         match select(pin!(committed), Box::pin(self.revoked())).await {
-            Either::Left((committed, _)) => Ok(committed?),
+            Either::Left((committed, _)) => {
+                let change = committed?;
+                for (from, to) in &copies {
+                    self.note_use(
+                        filegrid_base::history::ActivityKind::FileCopied,
+                        from.as_str(),
+                        to.as_str(),
+                    );
+                }
+                Ok(change)
+            }
             Either::Right((revoked, _)) => Err(revoked),
         }
     }
@@ -350,7 +363,10 @@ impl UserFiles {
         let (client, grant) = (self.client(), self.grant());
         let link = grant.link().cloned();
         let origin = Origin {
-            actor: grant.actor(),
+            actor: match link {
+                Some(_) => filegrid_tree::Actor::Link(self.gate().event_actor(grant).1.into_owned()),
+                None => grant.actor(),
+            },
             address: Some(client.address.to_canonical()),
             request_id: client.request_id.number(),
             reference: link

@@ -34,7 +34,7 @@ impl Session {
             address: self.log.client,
             request_id: self.log.id,
         };
-        self.ftp.login.note_attempt(&attempt, answer.as_ref().err()).await;
+        self.ftp.login.note_password(&attempt, &answer, None).await;
         match answer {
             Ok(account) => {
                 self.passes = 0;

@@ -9,10 +9,12 @@
 //! |---|---|
 //! | `supervisor` | starts, restarts and stops the jobs of a kind; passes events and requests to them |
 //! | `job` | one job: the right to run, its signals and its status |
+//! | `health` | whether a job works, in one form for all kinds |
 //! | `turns`, `time_slice` | limits that associations share; their turns on the thread |
 //! | `rows`, `row_buffer` | stored state of jobs; changed rows that are written together |
 //! | `thread` | thread on which supervisors run |
 
+mod health;
 mod job;
 mod row_buffer;
 pub mod rows;
@@ -29,6 +31,7 @@ use filegrid_base::error::Error;
 use filegrid_common::registry::Registry;
 use filegrid_store::Consumer;
 
+pub use self::health::{JobHealth, JobState, StoredHealth};
 pub use self::job::{Job, Signal};
 pub use self::row_buffer::RowBuffer;
 pub use self::rows::JobKey;
@@ -80,6 +83,15 @@ pub trait JobKind: Send + Sync + Sized + 'static {
         job: &Arc<Job<Self>>,
         settings: Self::Settings,
     ) -> impl Future<Output = Result<(), Error>>;
+
+    /// Returns the health of a webhook or resource of this kind, or of the job for a whole association.
+    ///
+    /// The supervisor adds what it knows itself: failed runs, the last success, and the beginning of a fault.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::NotFound`], or if the tree cannot be read.
+    fn health(supervisor: &Supervisor<Self>, key: JobKey) -> Result<JobHealth, Error>;
 
     /// Reports the state of all jobs to the metrics. Runs every few seconds.
     fn measure(_supervisor: &Supervisor<Self>) {}

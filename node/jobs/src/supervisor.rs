@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use filegrid_auth::RegistryCache;
+use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::limits::DRAIN_RETRY_S;
 use filegrid_base::stop_signal::StopSignal;
@@ -20,6 +21,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 use uuid::Uuid;
 
+use crate::health::{JobHealth, JobState, StoredHealth};
 use crate::job::needs_report;
 use crate::rows::{remove_rows, stored_keys};
 use crate::{Job, JobKey, JobKind, Limit, Signal, TimeSlice, Turns};
@@ -51,7 +53,11 @@ pub struct Supervisor<K: JobKind> {
     /// Reports new entries of [`Table::created`].
     created: Notify,
     thread_turns: Arc<Turns>,
+    times: Mutex<BTreeMap<JobKey, HealthTimes>>,
 }
+
+/// Last success of a webhook or resource, and the beginning of its present fault, in Unix milliseconds.
+type HealthTimes = (Option<i64>, Option<i64>);
 
 struct Table<K: JobKind> {
     jobs: BTreeMap<JobKey, Arc<Job<K>>>,
@@ -76,6 +82,7 @@ impl<K: JobKind> Supervisor<K> {
                 is_closed: false,
             }),
             created: Notify::new(),
+            times: Mutex::default(),
             thread_turns: Turns::new(Limit::Fixed {
                 all: usize::MAX,
                 association: 1,
@@ -105,6 +112,61 @@ impl<K: JobKind> Supervisor<K> {
         let (key, table) = (|id| JobKey { association, id }, self.table.lock());
         let jobs = table.jobs.range(key(Uuid::nil())..=key(Uuid::max()));
         jobs.map(|(_, job)| Arc::clone(job)).collect()
+    }
+
+    /// Notes that a webhook or resource has finished some work.
+    pub fn note_success(&self, key: JobKey) {
+        self.times.lock().entry(key).or_default().0 = Some(clock::now_ms());
+    }
+
+    /// Returns the health of a webhook or resource, or of the job for a whole association.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`JobKind::health`].
+    pub fn health(&self, key: JobKey) -> Result<JobHealth, Error> {
+        let (mut health, registry) = (K::health(self, key)?, self.registry.current());
+        let resource = registry
+            .resource(key.association, key.id)
+            .map(|row| (row.enabled, &row.disabled_reason));
+        let webhook = registry
+            .webhook(key.association, key.id)
+            .map(|row| (row.enabled, &row.disabled_reason));
+        let jobs = [key, JobKey::whole(key.association)].map(|key| self.table.lock().jobs.get(&key).cloned());
+        if resource
+            .or(webhook)
+            .is_some_and(|(is_enabled, reason)| !is_enabled && reason.is_empty())
+        {
+            health = JobHealth {
+                state: JobState::Disabled,
+                last_success_at: health.last_success_at,
+                ..JobHealth::default()
+            };
+        } else if !health.has_fault() && jobs.iter().flatten().any(|job| job.has_failed()) {
+            // The error may name paths of the node.
+            health = JobHealth::fault(
+                JobState::Failing,
+                "the node cannot run it",
+                "ask the operator to read the log",
+            );
+        }
+        let stored = StoredHealth::read(self.events.view().as_ref(), key)?;
+        let mut times = self.times.lock();
+        let (succeeded_at, fault_at) = times.entry(key).or_default();
+        *succeeded_at = health
+            .last_success_at
+            .or(*succeeded_at)
+            .or(stored.last_success_at);
+        let known = [
+            health.failing_since,
+            *fault_at,
+            stored.reported.map(|(_, since)| since),
+        ];
+        *fault_at = health
+            .has_fault()
+            .then(|| known.into_iter().flatten().min().unwrap_or_else(clock::now_ms));
+        (health.last_success_at, health.failing_since) = (*succeeded_at, *fault_at);
+        Ok(health)
     }
 
     /// Sends a request to a job, and waits for the reply.
@@ -253,6 +315,12 @@ impl<K: JobKind> Supervisor<K> {
             sleep(CLEAN_INTERVAL).await;
         }
         loop {
+            let registry = self.registry.current();
+            self.times.lock().retain(|JobKey { association, id }, _| {
+                registry.resource(*association, *id).is_some()
+                    || registry.webhook(*association, *id).is_some()
+            });
+            drop(registry);
             let results = [self.remove_deleted().await, self.kind.clean().await];
             for error in results.into_iter().filter_map(Result::err).filter(needs_report) {
                 tracing::warn!(kind = K::NAME, %error, "cannot remove old rows; retrying in an hour");

@@ -55,6 +55,10 @@ impl JobKind for Recorder {
     type Request = oneshot::Sender<Result<String, Error>>;
     type Status = u32;
 
+    fn health(_: &Supervisor<Self>, _: JobKey) -> Result<crate::JobHealth, Error> {
+        Ok(crate::JobHealth::default())
+    }
+
     fn keys(registry: &Registry) -> impl Iterator<Item = JobKey> {
         registry
             .associations()

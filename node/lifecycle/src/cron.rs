@@ -5,18 +5,23 @@ use croner::parser::{CronParser, FixedTimeRule, Seconds, Year};
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use jiff::Timestamp;
+use jiff::civil::Date;
 use jiff::tz::TimeZone;
 
 use crate::retention::parse_zone;
 
 /// Longest text of a schedule.
 const SCHEDULE_MAX_BYTES: usize = 256;
+/// Skipped days of a schedule: those of some years.
+const HOLIDAYS_MAX_COUNT: usize = 200;
 
 /// Times of a schedule in its time zone.
 #[derive(Debug, Clone)]
 pub(crate) struct CronSchedule {
     cron: Cron,
     zone: TimeZone,
+    /// Skipped days: year if it is not every one, month and day.
+    holidays: Vec<(Option<i16>, i8, i8)>,
 }
 
 /// Returns the time zone of a schedule that names none.
@@ -40,7 +45,51 @@ impl CronSchedule {
         Ok(Self {
             cron: parser.parse(text).map_err(|error| invalid(&error))?,
             zone: parse_zone(zone).map_err(Error::BadRequest)?,
+            holidays: Vec::new(),
         })
+    }
+
+    /// Skips the times on some days, each as `2027-03-26`, or as `12-25` for every year.
+    pub(crate) fn without(mut self, holidays: &[String]) -> Result<Self, Error> {
+        if holidays.len() > HOLIDAYS_MAX_COUNT {
+            return Err(Error::BadRequest(format!(
+                "holidays: more than {HOLIDAYS_MAX_COUNT} days"
+            )));
+        }
+        for (index, text) in holidays.iter().enumerate() {
+            let is_yearly = text.len() == 5;
+            // A leap year has every day.
+            let full = if is_yearly {
+                format!("2000-{text}")
+            } else {
+                text.clone()
+            };
+            let invalid = || {
+                Error::BadRequest(format!(
+                    "holidays[{index}]: expected a day such as 2027-03-26 or 12-25"
+                ))
+            };
+            let date = full
+                .parse::<Date>()
+                .ok()
+                .filter(|_| full.len() == 10)
+                .ok_or_else(invalid)?;
+            self.holidays
+                .push(((!is_yearly).then_some(date.year()), date.month(), date.day()));
+        }
+        Ok(self)
+    }
+
+    /// Returns a time as people in the time zone of the schedule read it.
+    pub(crate) fn local_text(&self, time_ms: i64) -> String {
+        let time = Timestamp::from_millisecond(time_ms)
+            .unwrap_or_default()
+            .to_zoned_datetime(self.zone.clone());
+        format!(
+            "{} ({})",
+            time.strftime("%a %Y-%m-%d %H:%M"),
+            self.zone.iana_name().unwrap_or("UTC")
+        )
     }
 
     /// Refuses a schedule that has no further time.
@@ -52,10 +101,37 @@ impl CronSchedule {
 
     /// Returns the next time after another one, both in Unix milliseconds.
     pub(crate) fn next_after(&self, after_ms: i64) -> Option<i64> {
-        let after = Timestamp::from_second(after_ms.div_euclid(1000))
+        self.nearest(after_ms, true)
+    }
+
+    /// Returns the last time before another one, both in Unix milliseconds.
+    pub(crate) fn last_before(&self, before_ms: i64) -> Option<i64> {
+        self.nearest(before_ms, false)
+    }
+
+    fn nearest(&self, from_ms: i64, is_forward: bool) -> Option<i64> {
+        let mut from = Timestamp::from_second(from_ms.div_euclid(1000))
             .ok()?
             .to_zoned_datetime(self.zone.clone());
-        let next = self.cron.find_next_occurrence(&after, false).ok()?;
-        Some(next.timestamp().as_millisecond())
+        // A schedule whose days are all yearly holidays has no time.
+        for _ in 0..=2 * self.holidays.len() {
+            let found = if is_forward {
+                self.cron.find_next_occurrence(&from, false).ok()?
+            } else {
+                self.cron.find_previous_occurrence(&from, false).ok()?
+            };
+            let is_holiday = |&(year, month, day): &(Option<i16>, i8, i8)| {
+                year.is_none_or(|year| year == found.year()) && (month, day) == (found.month(), found.day())
+            };
+            if !self.holidays.iter().any(is_holiday) {
+                return Some(found.timestamp().as_millisecond());
+            }
+            from = if is_forward {
+                found.end_of_day().ok()?
+            } else {
+                found.start_of_day().ok()?
+            };
+        }
+        None
     }
 }

@@ -13,6 +13,7 @@ use filegrid_base::error::Error;
 use filegrid_base::history::{Activity, ActivityKind, EventClient};
 use filegrid_common::calendar::{self, DAY_MS};
 use filegrid_common::registry::{Registry, Resource, ResourceKind};
+use filegrid_jobs::JobHealth;
 use filegrid_jobs::{Job, JobKey, JobKind, Signal, Supervisor, rows};
 use filegrid_steps::KeySettings;
 use filegrid_store::Consumer;
@@ -102,6 +103,11 @@ impl JobKind for KeyWarnings {
             .resources()
             .filter(|resource| resource.kind == ResourceKind::Key);
         keys.map(|resource| JobKey::of(resource))
+    }
+
+    /// A key has its own event before it expires, and the flows that need it report their failures.
+    fn health(_: &Supervisor<Self>, _: JobKey) -> Result<JobHealth, Error> {
+        Ok(JobHealth::default())
     }
 
     /// Flows use a key whatever has become of its creator, so that does not stop the warnings.

@@ -46,8 +46,10 @@ use filegrid_base::error::Error;
 use filegrid_base::metrics::Health;
 use filegrid_base::stop_signal::StopSignal;
 use filegrid_cluster::metadata::MetadataClient;
+use filegrid_common::registry::{Resource, ResourceKind};
 use filegrid_jobs::JobThread;
 use filegrid_jobs::rows::keys_between;
+use filegrid_jobs::{JobHealth, JobKey, Supervisor};
 use filegrid_steps::StepRunner;
 use filegrid_store::{Consumer, Shared};
 use filegrid_targets::{TargetReader, Targets};
@@ -80,9 +82,54 @@ pub struct Lifecycle {
     pub flows: Flows,
     /// Thread of the jobs. Clients read archived files through it until [`JobThread::close`].
     pub thread: JobThread,
+    others: OtherJobs,
+}
+
+/// Supervisors of the jobs that users do not set up.
+struct OtherJobs {
+    key_warnings: Arc<Supervisor<KeyWarnings>>,
+    recalls: Arc<Supervisor<Recalls>>,
+    recovery: Arc<Supervisor<Recovery>>,
+}
+
+fn missing_job(key: JobKey) -> Error {
+    Error::NotFound(format!("the job {} does not exist", key.id))
 }
 
 impl Lifecycle {
+    /// Returns the health of a resource; `None` if its kind is no job.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::NotFound`], or if the tree cannot be read.
+    pub fn health(&self, resource: &Resource) -> Result<Option<JobHealth>, Error> {
+        let key = JobKey::of(resource);
+        let health = match resource.kind {
+            ResourceKind::Flow => self.flows.health(key),
+            ResourceKind::Expectation => self.expectations.health(key),
+            ResourceKind::Mirror => self.mirrors.health(key),
+            ResourceKind::Retention => self.retention.health(key),
+            ResourceKind::Key => self.others.key_warnings.health(key),
+            _ => return Ok(None),
+        };
+        health.map(Some)
+    }
+
+    /// Returns the health of the recovery of an association, or else of its recalls.
+    ///
+    /// # Errors
+    ///
+    /// If the tree cannot be read.
+    pub fn recovery_health(&self, association: AssociationId) -> Result<JobHealth, Error> {
+        let key = JobKey::whole(association);
+        let recovery = self.others.recovery.health(key)?;
+        if recovery.has_fault() {
+            Ok(recovery)
+        } else {
+            self.others.recalls.health(key)
+        }
+    }
+
     /// Stores what the mirrors of an association must know of this log on another node.
     ///
     /// # Errors
@@ -126,6 +173,7 @@ impl Lifecycle {
             retention: jobs.retention,
             expectations: jobs.expectations,
             flows: jobs.flows,
+            others: jobs.others,
             thread,
         }))
     }
@@ -138,6 +186,7 @@ struct LifecycleJobs {
     retention: RetentionEngine,
     expectations: Expectations,
     flows: Flows,
+    others: OtherJobs,
 }
 
 impl LifecycleJobs {
@@ -177,6 +226,11 @@ impl LifecycleJobs {
             retention: retention.clone(),
             expectations: expectations.clone(),
             flows: flows.clone(),
+            others: OtherJobs {
+                key_warnings: Arc::clone(&key_warnings),
+                recalls: Arc::clone(&recalls),
+                recovery: Arc::clone(&recovery),
+            },
         };
         let run = async move |stop: StopSignal| {
             let mut stopped = stop.clone();

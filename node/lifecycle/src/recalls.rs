@@ -13,6 +13,7 @@ use std::time::Duration;
 use aws_lc_rs::digest;
 use filegrid_base::error::Error;
 use filegrid_common::registry::Registry;
+use filegrid_jobs::JobHealth;
 use filegrid_jobs::rows::REMOVED_ROWS_MAX_COUNT;
 use filegrid_jobs::{Job, JobKey, JobKind, Limit, Signal, Supervisor, Turn, Turns};
 use filegrid_store::{ChangeSource, RemoteFile, StoreError};
@@ -99,6 +100,11 @@ impl JobKind for Recalls {
     type Settings = ();
     type Request = RecalledFile;
     type Status = ();
+
+    /// A failed recall is no fault: the file stays readable at its target, and comes back after its next access.
+    fn health(_: &Supervisor<Self>, _: JobKey) -> Result<JobHealth, Error> {
+        Ok(JobHealth::default())
+    }
 
     fn settings(_: &Registry, _: JobKey) -> Option<()> {
         Some(())

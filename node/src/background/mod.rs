@@ -15,7 +15,9 @@
 //! | `association_sync` | creates and deletes associations as the registry says |
 //! | `moves` | sends associations to other nodes, and receives them |
 //! | `credentials` | replaces signing keys and imported password hashes, and stores login times |
-//! | `owners` | applies the rules of providers, and reports jobs whose owner has lost a right |
+//! | `owners` | applies the rules of providers to their accounts |
+//! | `job_health` | counts the jobs that do not work, and reports those that are stuck or stopped |
+//! | `traffic` | adds new events to the hourly sums |
 //! | `quota_events` | reports quotas that are nearly used up, and measures the usage |
 
 mod activities;
@@ -26,6 +28,7 @@ mod checksums;
 mod credentials;
 mod expiry;
 mod group_health;
+mod job_health;
 mod maintenance;
 mod moves;
 mod object_facts;
@@ -34,6 +37,7 @@ mod owners;
 mod placeholders;
 mod quota_events;
 mod space;
+mod traffic;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -97,7 +101,8 @@ impl Background {
                 self.spawn(placeholders::index_old);
                 self.spawn(audit::copy_changes);
                 self.spawn(owners::apply_rules);
-                self.spawn(owners::report_stopped_jobs);
+                self.spawn(job_health::watch);
+                self.spawn(traffic::count);
             }
             if config.raw.scrub_mib_s > 0 {
                 self.spawn(maintenance::scrub);

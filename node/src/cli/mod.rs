@@ -173,10 +173,17 @@ fn print_keys(keys: &UserKeys) {
     println!("SecretKey: {}", keys.secret_key);
 }
 
-/// Prints two commands to paste after the first start: one uploads a file, the other one downloads it.
+/// Prints the next steps after the first start: an address for a browser, and two commands to paste.
 ///
 /// The file is on every Linux system, so the commands work in any directory.
 pub fn print_first_upload(node: &Host) {
+    if let Some(url) = node.setup_url() {
+        // A closed standard output must not end the node.
+        let _ = writeln!(
+            std::io::stdout(),
+            "Open this address in a browser to create the administrator: {url}"
+        );
+    }
     let (Some(first), Some(http)) = (&node.first, node.addresses.http) else {
         return;
     };
@@ -189,7 +196,6 @@ pub fn print_first_upload(node: &Host) {
         "-H \"Authorization: Bearer $(curl -sS http://{http}/apiaccess/auth -d AssociationKey={association} \
          -d AccessKey={access_key} -d SecretKey={secret_key} | sed 's/.*\"token\":\"\\([^\"]*\\).*/\\1/')\""
     );
-    // A closed standard output must not end the node.
     let _ = writeln!(
         std::io::stdout(),
         "curl -sS http://{http}/api/upload {token} -F 'f1=@/etc/os-release'\n\

@@ -246,7 +246,9 @@ fn check(mut raw: RawConfig) -> Result<Config, String> {
         provider_networks: AllowedNetworks::parse(&raw.provider_networks)
             .map_err(|error| format!("provider_networks: {error}"))?,
         outbound_proxy: outbound_proxy(&raw.outbound_proxy)?,
-        mail: MailSettings::parse(&raw.smtp_url, &raw.smtp_from, &raw.mail_domains)?,
+        mail: MailSettings::parse(&raw.smtp_url, &raw.smtp_from, &raw.mail_domains)?
+            .map(|mail| mail.with_oauth(&raw.smtp_oauth_url))
+            .transpose()?,
         scanner: ScannerAddress::parse(&raw.scanner)?,
         certificates,
         acme: acme(&raw, addresses.https)?,

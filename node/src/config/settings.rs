@@ -158,6 +158,8 @@ pub struct RawConfig {
     pub outbound_ca: PathBuf,
     /// URL of the mail server; if empty, the node sends no mails.
     pub smtp_url: String,
+    /// URL that issues tokens for the mail server; if empty, the node logs in with a password.
+    pub smtp_oauth_url: String,
     /// Sender of mails.
     pub smtp_from: String,
     /// Domains to which webhooks may send mails; `*` allows all.
@@ -258,6 +260,7 @@ impl Default for RawConfig {
             outbound_proxy: String::new(),
             outbound_ca: PathBuf::new(),
             smtp_url: String::new(),
+            smtp_oauth_url: String::new(),
             smtp_from: String::new(),
             mail_domains: Vec::new(),
             scanner: String::new(),

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use filegrid_api::{Admin, Api, ApiSettings, Engines, HealthService, HttpServer};
+use filegrid_api::{Admin, Api, ApiSettings, HealthService, HttpServer};
 use filegrid_auth::Authenticator;
 use filegrid_base::local_groups::{GroupQueues, Hold, Passage};
 use filegrid_base::mailbox::Mailbox;
@@ -203,12 +203,7 @@ fn create_api(
     drain: Rc<Drain>,
 ) -> Rc<Api> {
     let config = &context.config;
-    let engines = Engines {
-        webhooks: Arc::clone(&context.webhooks),
-        targets: Arc::clone(&context.targets),
-        lifecycle: Arc::clone(&context.lifecycle),
-        providers: Arc::clone(&context.providers),
-    };
+    let engines = context.engines();
     let settings = ApiSettings {
         external_url: config.external_url.clone(),
         cors_origins: config.raw.cors_origins.clone(),

@@ -56,6 +56,8 @@ consumers! {
     ProtectedTarget = letter(b'g'),
     /// Uses of share links.
     ShareUses = letter(b'h'),
+    /// Last successes of jobs, and their reported faults.
+    JobHealth = letter(b'i'),
     /// Number of the last activity.
     LastActivity = letter(b'j'),
     /// Time up to which the node has stored its activities.
@@ -64,6 +66,8 @@ consumers! {
     DavLock = letter(b'l'),
     /// State of mirrors.
     Mirror = letter(b'm'),
+    /// Hourly sums of transfers.
+    Traffic = letter(b'n'),
     /// Marks of unfinished deliveries.
     OpenDelivery = letter(b'o'),
     /// Positions of webhooks.

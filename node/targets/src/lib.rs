@@ -105,6 +105,8 @@ pub struct Targets {
     open: Mutex<HashMap<TargetKey, CachedTarget>>,
     /// Associations with a running test.
     testing: Mutex<HashSet<AssociationId>>,
+    /// Result of the last test of each target, with the revision that was tested.
+    tests: Mutex<HashMap<Uuid, (u64, LastTest)>>,
 }
 
 /// Association that uses a target, and the ID of the target.
@@ -115,6 +117,9 @@ struct CachedTarget {
     revision: u64,
     target: Arc<OpenTarget>,
 }
+
+/// Time of a test in Unix milliseconds, and the reason of its failure.
+pub type LastTest = (i64, Option<String>);
 
 impl Targets {
     /// Prepares the connections. Connects to nothing.
@@ -135,6 +140,7 @@ impl Targets {
             runtime: OnceLock::new(),
             open: Mutex::default(),
             testing: Mutex::default(),
+            tests: Mutex::default(),
         }))
     }
 

@@ -37,6 +37,13 @@ pub struct TargetTest {
 }
 
 impl Targets {
+    /// Returns the result of the last test of a target with its present settings, since the start of the node.
+    #[must_use]
+    pub fn last_test(&self, target: &Resource) -> Option<crate::LastTest> {
+        let (revision, result) = self.tests.lock().get(&target.id).cloned()?;
+        (revision == target.revision).then_some(result)
+    }
+
     /// Tests a target with the rights of an association. The nil association is the operator.
     ///
     /// Without `may_write` the test only lists, since a partner might process any file.
@@ -52,7 +59,7 @@ impl Targets {
     ) -> Result<TargetTest, Error> {
         let running = RunningTest::begin(self, association)?;
         let begun = clock::monotonic();
-        let targets = Arc::clone(self);
+        let (targets, tested) = (Arc::clone(self), Arc::clone(&resource));
         let test = self.run(async move {
             // The test goes on if the client leaves.
             let _running = running;
@@ -66,6 +73,13 @@ impl Targets {
             (result.err(), host_key.clone())
         });
         let (error, host_key) = test.await?;
+        if tested.association == association {
+            let (registry, mut tests) = (self.registry.current(), self.tests.lock());
+            let targets: std::collections::HashSet<_> =
+                registry.resources().map(|resource| resource.id).collect();
+            tests.retain(|id, _| targets.contains(id));
+            tests.insert(tested.id, (tested.revision, (clock::now_ms(), error.clone())));
+        }
         Ok(TargetTest {
             duration_ms: u64::try_from(begun.elapsed().as_millis()).unwrap_or(u64::MAX),
             error,

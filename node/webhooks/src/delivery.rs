@@ -106,6 +106,8 @@ pub struct WebhookStatus {
     pub last_error: Option<String>,
     /// True while it delivers events again.
     pub is_replaying: bool,
+    /// Whether it works.
+    pub health: filegrid_jobs::JobHealth,
 }
 
 #[cfg(test)]

@@ -210,6 +210,9 @@ impl<'a> WebhookJob<'a> {
             queue.schedule.set_ordered(wanted.webhook.ordered);
         }
         queue.stopped_reason = wanted.stopped_reason;
+        if has_new_url {
+            queue.progress.refusal.clear();
+        }
         if was_stopped && !queue.is_stopped() || has_new_url {
             queue.resume(clock::now_ms());
         }
@@ -220,6 +223,10 @@ impl<'a> WebhookJob<'a> {
     fn note_finished(&mut self, finished: Finished) {
         match finished {
             Finished::Sent(number, stored, result) => {
+                if result.attempt.error.is_none() {
+                    self.supervisor.note_success(self.key);
+                    self.queue.progress.refusal.clone_from(&result.refusal);
+                }
                 let stored = self.finish(number, *stored, result);
                 self.report(stored);
             }

@@ -12,6 +12,7 @@ use filegrid_common::registry::{Registry, Webhook};
 use filegrid_files::events::EventCursor;
 use filegrid_jobs::rows::{REMOVED_ROWS_MAX_COUNT, stored_keys};
 use filegrid_jobs::{Job, JobKey, JobKind, Supervisor};
+use filegrid_jobs::{JobHealth, JobState};
 use filegrid_outbound::Connector;
 use filegrid_store::{Consumer, EventLog};
 use filegrid_tree::{AssociationId, View};
@@ -142,6 +143,36 @@ impl JobKind for Webhooks {
         settings: WebhookSettings,
     ) -> Result<(), Error> {
         WebhookJob::load(supervisor, job, settings)?.run().await
+    }
+
+    fn health(supervisor: &Supervisor<Self>, key: JobKey) -> Result<JobHealth, Error> {
+        let missing = || Error::NotFound(format!("the webhook {} does not exist", key.id));
+        let wanted = Self::settings(&supervisor.kind.registrar.current(), key).ok_or_else(missing)?;
+        if let Some(reason) = wanted.stopped_reason {
+            return Ok(JobHealth::stopped(reason));
+        }
+        let Some(Snapshot {
+            progress, oldest_at, ..
+        }) = supervisor.job(key).and_then(|job| job.status().clone())
+        else {
+            return Ok(JobHealth::default());
+        };
+        let health = if !progress.last_error.is_empty() && progress.failing_since.is_some() {
+            let remedy = "repair the receiver; the webhook tries again by itself";
+            JobHealth::fault(JobState::Failing, progress.last_error, remedy).since(progress.failing_since)
+        } else if !progress.refusal.is_empty() {
+            JobHealth::fault(
+                JobState::Blocked,
+                progress.refusal,
+                "remove that address from the webhook",
+            )
+        } else {
+            JobHealth::default()
+        };
+        Ok(JobHealth {
+            oldest_waiting_at: oldest_at.filter(|_| progress.unfinished > 0),
+            ..health
+        })
     }
 
     fn measure(supervisor: &Supervisor<Self>) {

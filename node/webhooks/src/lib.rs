@@ -112,7 +112,7 @@ impl WebhookService {
         let (allowed, proxy) = (options.allowed.clone(), options.proxy.clone());
         let connector = Connector::new(allowed, proxy, options.ca.as_deref())
             .map_err(|error| format!("outbound_ca: {error}"))?;
-        let mailer = Mailer::new(options.mail.clone(), options.ca.as_deref())?;
+        let mailer = Mailer::new(options.mail.clone(), options.ca.as_deref(), connector.clone())?;
         let kind = Webhooks::new(&options, connector, mailer);
         let supervisor = Supervisor::new(kind, options.registrar.registry(), &options.events, options.node);
         let running = Arc::clone(&supervisor);
@@ -204,6 +204,15 @@ impl WebhookService {
             .await
     }
 
+    /// Returns the health of a webhook.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::NotFound`], or if the tree cannot be read.
+    pub fn health(&self, association: AssociationId, id: Uuid) -> Result<filegrid_jobs::JobHealth, Error> {
+        self.supervisor.health(JobKey { association, id })
+    }
+
     /// Returns the progress of a webhook.
     ///
     /// # Errors
@@ -231,6 +240,7 @@ impl WebhookService {
             last_error: Some(progress.last_error).filter(|error| !error.is_empty()),
             is_replaying: position < progress.replay_end,
             cursor: progress.cursor,
+            health: self.health(association, id)?,
         })
     }
 }

@@ -51,6 +51,9 @@ pub(super) struct Progress {
     /// Time at which the last digest became a delivery.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mailed_at: Option<i64>,
+    /// Recipients that the mail server has refused while it accepted the last mail for the others.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub refusal: String,
 }
 
 impl Progress {
@@ -69,6 +72,7 @@ impl Progress {
             resumed_at: 0,
             digest: Digest::default(),
             mailed_at: None,
+            refusal: String::new(),
         }
     }
 
@@ -121,6 +125,7 @@ mod tests {
             resumed_at: 0,
             digest: Digest::default(),
             mailed_at: None,
+            refusal: String::new(),
         }
     }
 

@@ -298,6 +298,7 @@ mod tests {
             resumed_at: 0,
             digest: crate::mail::Digest::default(),
             mailed_at: None,
+            refusal: String::new(),
         };
         batch.put(progress_key(key(1)), serde_json::to_vec(&progress).unwrap());
         batch.put(

@@ -47,6 +47,8 @@ pub(super) struct SendResult {
     pub attempt: DeliveryAttempt,
     /// Time in milliseconds that the receiver wants to wait, from `Retry-After`.
     pub wait_ms: Option<i64>,
+    /// Sentence about the recipients of an accepted mail who do not get it; empty if all do.
+    pub refusal: String,
 }
 
 /// Sends messages over kept connections. Must be used inside a tokio runtime.
@@ -97,7 +99,7 @@ impl HttpSender {
                     wait_ms = retry_after_ms(response.headers(), clock::now_ms());
                     Some(format!("status {}", status.as_u16()))
                 };
-                attempt.reply = read_reply(response.into_body()).await;
+                attempt.reply = read_reply(response.into_body(), WEBHOOK_REPLY_MAX_BYTES).await;
             }
             Err(error) => attempt.error = Some(shorten(&error, ERROR_MAX_BYTES)),
         }
@@ -105,6 +107,7 @@ impl HttpSender {
             url: message.url.clone(),
             attempt,
             wait_ms,
+            refusal: String::new(),
         }
     }
 
@@ -119,6 +122,20 @@ impl HttpSender {
             mark.set();
         }
         Ok(response)
+    }
+
+    /// Posts a form, and returns the body of the response, whatever its status.
+    pub(super) async fn post_form(&self, url: &Uri, form: String) -> Result<String, String> {
+        let mut request = Request::post(url).header(CONTENT_TYPE, "application/x-www-form-urlencoded");
+        if let Some(authorization) = self.connector.proxy_authorization(url) {
+            request = request.header(PROXY_AUTHORIZATION, authorization);
+        }
+        let request = request.body(form).map_err(|error| error.to_string())?;
+        let response = timeout(WEBHOOK_TIMEOUT, self.client.request(request)).await;
+        let response = response
+            .map_err(|_| "no response in time")?
+            .map_err(|error| root_cause(&error))?;
+        Ok(read_reply(response.into_body(), REPLY_READ_MAX_BYTES).await)
     }
 
     fn build(&self, message: &Message) -> Result<Request<String>, String> {
@@ -145,7 +162,7 @@ impl HttpSender {
 }
 
 /// Reads the first kilobyte of a response, and discards the rest if it is short.
-async fn read_reply(mut body: Incoming) -> String {
+async fn read_reply(mut body: Incoming, max_bytes: usize) -> String {
     let mut reply = Vec::new();
     let read = async {
         let mut read_bytes = 0;
@@ -154,15 +171,13 @@ async fn read_reply(mut body: Incoming) -> String {
         {
             let Some(bytes) = frame.data_ref() else { continue };
             read_bytes += bytes.len();
-            let room = WEBHOOK_REPLY_MAX_BYTES
-                .saturating_sub(reply.len())
-                .min(bytes.len());
+            let room = max_bytes.saturating_sub(reply.len()).min(bytes.len());
             reply.extend_from_slice(bytes.get(..room).unwrap_or_default());
         }
     };
     // Without the end of the body, the connection is closed.
     let _ = timeout(REPLY_TIMEOUT, read).await;
-    shorten(&String::from_utf8_lossy(&reply), WEBHOOK_REPLY_MAX_BYTES)
+    shorten(&String::from_utf8_lossy(&reply), max_bytes)
 }
 
 #[cfg(test)]

@@ -403,6 +403,7 @@ impl WebhookJob<'_> {
             url,
             attempt,
             wait_ms,
+            ..
         }: SendResult,
     ) -> Result<(), Error> {
         let now_ms = clock::now_ms();

@@ -24,6 +24,9 @@ pub(super) struct History {
     /// Path or pattern, such as /in/a.csv, /in/ or *.pdf; can be repeated.
     #[arg(long = "path", value_name = "PATTERN")]
     paths: Vec<String>,
+    /// Path of one file, which is followed through renames, copies and flows.
+    #[arg(long, value_name = "PATH")]
+    file: Option<String>,
     /// Name of an account or operator, AccessKey, or ID of a link.
     #[arg(long, value_name = "NAME")]
     actor: Option<String>,
@@ -54,6 +57,7 @@ impl History {
             ("association", association.transpose()?.map(|key| key.to_string())),
             ("since", self.since.clone()),
             ("until", self.until.clone()),
+            ("file", self.file.clone()),
             ("actor", self.actor.clone()),
             ("clientAddress", self.address.map(|address| address.to_string())),
             ("requestId", self.request.clone()),

@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use filegrid_common::calendar::DAY_MS;
 use filegrid_common::clock::now_ms;
 use filegrid_common::registry::Access;
+use filegrid_common::registry::Right;
 
 use super::directives::Directives;
 use super::vsftpd_conf::VsftpdConf;
 use super::{OldAccount, OldPassword, content_lines, read_optional, read_text};
-use filegrid_common::registry::Right;
 
 /// UIDs of people; others belong to the system and its services.
 const PEOPLE: RangeInclusive<u32> = 1000..=59_999;

@@ -5,14 +5,14 @@ use std::path::Path;
 
 use filegrid_common::calendar::DAY_MS;
 use filegrid_common::registry::{Access, Edit};
+use filegrid_common::registry::{Right, Rights};
+use filegrid_tree::TreePath;
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::rights::OldFolder;
 use super::sftpgo_filters::apply_filters;
 use super::{OldAccount, OldPassword, is_listed, read_text};
-use filegrid_common::registry::{Right, Rights};
-use filegrid_tree::TreePath;
 
 /// Parts of a dump that restrict no user.
 const DUMP_HARMLESS: &str = "admins api_keys configs event_actions folders groups roles shares users version";

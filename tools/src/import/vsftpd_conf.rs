@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use filegrid_common::registry::Edit;
+use filegrid_common::registry::{Right, Rights};
 
 use super::passwd::system_home;
 use super::{OldAccount, content_lines, is_listed, read_optional, read_text};
-use filegrid_common::registry::{Right, Rights};
 
 /// Switches that are evaluated here, or that restrict nothing while they are off.
 const SWITCHES: &str = "anon_mkdir_write_enable anon_other_write_enable anon_upload_enable anon_world_readable_only \

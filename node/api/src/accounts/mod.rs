@@ -9,6 +9,7 @@ mod guards;
 pub(crate) mod invitations;
 pub(crate) mod request;
 mod restrictions;
+mod search;
 mod section;
 mod usage;
 
@@ -39,6 +40,7 @@ pub(crate) use self::folders::FileRightsJson;
 use self::folders::{inherit_restrictions, require_file_rights, require_file_scopes};
 pub(crate) use self::guards::CallerGuards;
 pub(crate) use self::restrictions::RestrictionsJson;
+pub(crate) use self::search::SEARCH_QUERY;
 pub(crate) use self::section::AccountSection;
 
 /// Account in a response, without its password.

@@ -138,7 +138,7 @@ impl Admin {
                 .export(exchange, head.field("Cache-Control", "no-store"), &mut history)
                 .await;
         }
-        let page = HistoryRequest::open_page(&history.page(exchange, &request.query, wanted).await?);
+        let page = request.open_page(&history.page(exchange, &request.query, wanted).await?);
         let body = format!(
             "{page},\"unavailableNodes\":{}}}",
             json!(history.unavailable_nodes)

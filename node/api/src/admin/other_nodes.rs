@@ -18,12 +18,12 @@ use crate::internal;
 /// Page of a list to which all nodes contribute. Each node sends its own items in this form too.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct ClusterPage<T = Value> {
-    pub(super) items: Vec<T>,
+pub(crate) struct ClusterPage<T = Value> {
+    pub(crate) items: Vec<T>,
     pub(super) cursor: Option<String>,
     /// IDs of the nodes that did not reply: their items are missing. A status of 0.3 lacks the field.
     #[serde(default)]
-    pub(super) unavailable_nodes: Vec<String>,
+    pub(crate) unavailable_nodes: Vec<String>,
 }
 
 impl<T> Default for ClusterPage<T> {
@@ -107,6 +107,28 @@ impl Admin {
         join_all(peers.into_iter().map(send)).await
     }
 
+    /// Returns the associations whose home node this is, and the home nodes of the others.
+    ///
+    /// The parameter `association` selects one.
+    pub(crate) fn associations_by_home(
+        &self,
+        exchange: &Exchange,
+    ) -> Result<(Vec<AssociationId>, Vec<Peer>), Error> {
+        let invalid = |_| Error::BadRequest("association: expected an AssociationKey".to_owned());
+        let wanted = crate::request::query::last(exchange.head(), "association")?;
+        let wanted: Option<AssociationId> = wanted.map(|key| key.parse().map_err(invalid)).transpose()?;
+        let (registry, node) = (self.registrar.current(), self.cluster.node());
+        let rows = registry.associations().map(|state| state.association());
+        let rows = rows.filter(|row| !row.retired && wanted.is_none_or(|key| key == row.key));
+        let (own, others): (Vec<_>, Vec<_>) = rows.partition(|row| registry.is_home_node(row.key, node));
+        let homes: std::collections::BTreeSet<_> =
+            others.iter().filter_map(|row| Some(row.home?.node)).collect();
+        Ok((
+            own.iter().map(|row| row.key).collect(),
+            self.other_homes(homes.into_iter()),
+        ))
+    }
+
     /// Lets the home node of an association reply to a request. Returns false if that is this node.
     pub(crate) async fn relay_to_home_node(
         &self,
@@ -155,7 +177,7 @@ impl Admin {
     /// Returns the items that the other nodes have for the request for a list, in no particular order.
     ///
     /// The page has a cursor if one of the nodes has more items.
-    pub(super) async fn items_of_other_nodes<T: DeserializeOwned>(
+    pub(crate) async fn items_of_other_nodes<T: DeserializeOwned>(
         &self,
         exchange: &mut Exchange,
         peers: Vec<Peer>,

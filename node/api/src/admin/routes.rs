@@ -150,6 +150,12 @@ fn cluster() -> Vec<Route<Admin>> {
         RULES
             .only(OPERATOR_HISTORY_QUERY)
             .open(GET, "/admin/history", Admin::read_history),
+        RULES
+            .only(crate::events::OPERATOR_TRAFFIC_QUERY)
+            .open(GET, "/admin/traffic", Admin::read_traffic),
+        RULES
+            .only(&["association"])
+            .open(GET, "/admin/jobs", Admin::list_jobs),
         process.open(GET, "/admin/failures", Admin::list_failures),
         RULES.open(GET, "/admin/secrets-keys", Admin::list_secrets_keys),
         RULES.open("POST", "/admin/secrets-keys/{id}/use", Admin::use_secrets_key),

@@ -1,6 +1,6 @@
 //! `/admin/status`: alarms, disks, versions, certificates, copies and traffic of all nodes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use filegrid_base::error::Error;
 use filegrid_base::metrics::{Alarm, NodeReport};
@@ -38,6 +38,87 @@ struct ReplicaJson {
     /// Progress or obstacle of a learner, as a sentence; `None` if the members do not reply.
     progress: Option<String>,
 }
+
+#[derive(Serialize)]
+struct StatusPage {
+    #[serde(flatten)]
+    page: Page<StatusJson>,
+    verdict: Verdict,
+    members: Vec<MemberJson>,
+}
+
+/// Member of the metadata cluster.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct MemberJson {
+    id: u64,
+    address: String,
+    is_reachable: bool,
+}
+
+/// Safety of the whole cluster.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Verdict {
+    /// Copies on running nodes that the files of every association have; 0 if some are unavailable.
+    copies: usize,
+    /// Further machines that may fail while all files stay available.
+    spare_machines: usize,
+}
+
+impl Verdict {
+    fn new(registry: &Registry, survey: &Survey, nodes: &BTreeMap<String, StatusJson>) -> Self {
+        let runs = |node: &u64| {
+            nodes
+                .get(&format!("{node:016x}"))
+                .is_some_and(|status| status.is_reachable)
+        };
+        let homes: BTreeSet<_> = registry
+            .associations()
+            .filter_map(|state| Some(state.association().home?.node))
+            .collect();
+        let copies = homes.iter().map(|home| match registry.group(*home) {
+            Some(group) => group
+                .nodes()
+                .filter(|node| !group.learners.contains(node) && runs(node))
+                .count(),
+            None => usize::from(runs(home)),
+        });
+        let copies = copies.min().unwrap_or(1);
+        let is_up = |id: &&u64| {
+            survey
+                .members
+                .iter()
+                .any(|member| member.id == **id && member.activity != Activity::Silent)
+        };
+        let spare = |voters: &BTreeSet<u64>| {
+            voters
+                .iter()
+                .filter(is_up)
+                .count()
+                .saturating_sub(voters.len() / 2 + 1)
+        };
+        let spare_members = survey.voters.iter().map(spare).min().unwrap_or(0);
+        Self {
+            copies,
+            spare_machines: spare_members.min(copies.saturating_sub(1)),
+        }
+    }
+}
+
+/// Adds the names of the associations whose copies an alarm means.
+fn name_associations(alarm: &mut Alarm, registry: &Registry) {
+    let rows = registry.associations().map(|state| state.association());
+    let meant = rows.filter(|row| row.home.is_some_and(|home| alarm.names_group(home.node)));
+    let names = meant
+        .take(NAMED_ASSOCIATIONS_MAX_COUNT)
+        .map(|row| row.name.clone())
+        .collect();
+    alarm.associations = names;
+}
+
+/// Associations that an alarm names. More would not fit on its line.
+const NAMED_ASSOCIATIONS_MAX_COUNT: usize = 5;
 
 impl Admin {
     pub(super) async fn read_status(&self, exchange: &mut Exchange) -> Result<(), Error> {
@@ -94,8 +175,26 @@ impl Admin {
                 });
             complete(status, node, &registry, overview);
         }
-        self.json_of(exchange, &Page::whole(all.into_values().collect()))
-            .await
+        for alarm in all.values_mut().flat_map(|status| &mut status.alarms) {
+            name_associations(alarm, &registry);
+        }
+        let verdict = Verdict::new(&registry, &survey, &all);
+        let members = survey.members.iter().map(|member| MemberJson {
+            id: member.id,
+            address: member.address.clone(),
+            is_reachable: member.activity != Activity::Silent,
+        });
+        let members = members.collect();
+        let page = Page::whole(all.into_values().collect());
+        self.json_of(
+            exchange,
+            &StatusPage {
+                page,
+                verdict,
+                members,
+            },
+        )
+        .await
     }
 }
 
@@ -151,7 +250,7 @@ fn add(all: &mut BTreeMap<String, StatusJson>, status: StatusJson) {
         return;
     };
     for alarm in status.alarms {
-        if !known.alarms.contains(&alarm) {
+        if !known.alarms.iter().any(|other| other.is_same(&alarm)) {
             known.alarms.push(alarm);
         }
     }

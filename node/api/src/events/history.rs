@@ -12,6 +12,7 @@ use filegrid_files::events::{HistoryKey, HistoryPage, HistoryQuery};
 use filegrid_http::exchange::{BodyLength, Exchange, RequestHead, Response, ResponseHead};
 use filegrid_http::urlencoded::pairs;
 use filegrid_tree::AssociationId;
+use filegrid_tree::TreePath;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
 
@@ -28,6 +29,8 @@ pub(crate) const OPERATOR_HISTORY_QUERY: &[&str] = &[
     "until",
     "types",
     "paths",
+    "file",
+    "name",
     "actor",
     "clientAddress",
     "requestId",
@@ -78,7 +81,7 @@ impl HistorySource for UserFiles {
 }
 
 /// Parses Unix milliseconds, a time of RFC 3339, or a date in UTC.
-fn parse_time(text: &str) -> Option<i64> {
+pub(super) fn parse_time(text: &str) -> Option<i64> {
     // A query turns the plus of an offset into a space.
     let time = calendar::parse_rfc3339(&text.replace(' ', "+"));
     let date = || {
@@ -134,6 +137,8 @@ impl HistoryRequest {
                 "until" => query.until_ms = Some(time()?),
                 "types" => query.types.extend(value.split(',').map(str::to_owned)),
                 "paths" => query.paths.push(value.to_string()),
+                "file" => query.file = Some(TreePath::parse(&value).map_err(|_| invalid("a path"))?),
+                "name" => query.name = Some(value.to_lowercase()),
                 "actor" => query.actor = Some(value.to_string()),
                 "clientAddress" => {
                     query.address = Some(
@@ -171,13 +176,27 @@ impl HistoryRequest {
         self.format != HistoryFormat::Page
     }
 
+    /// Returns the reason why the period of a request is probably not the intended one.
+    fn warning(&self) -> Option<&'static str> {
+        let (since_ms, until_ms) = (self.query.since_ms?, self.query.until_ms.unwrap_or(i64::MAX));
+        if since_ms >= until_ms {
+            return Some("until: the period is empty; for one day, send the next day as until");
+        }
+        let is_future = since_ms > filegrid_base::clock::now_ms() + 86_400_000;
+        is_future.then_some("since: this time is in the future; a number counts as Unix milliseconds")
+    }
+
     /// Returns a page as JSON, without its closing brace.
-    pub(crate) fn open_page(page: &HistoryPage) -> String {
+    pub(crate) fn open_page(&self, page: &HistoryPage) -> String {
         let items: Vec<_> = page.items().map(|(_, item)| item.as_str()).collect();
         let cursor = page
             .cursor()
             .map_or("null".to_owned(), |cursor| format!("\"{cursor}\""));
-        format!("{{\"items\":[{}],\"cursor\":{cursor}", items.join(","))
+        let warnings = self
+            .warning()
+            .map(|text| format!(",\"warnings\":[\"{text}\"]"))
+            .unwrap_or_default();
+        format!("{{\"items\":[{}],\"cursor\":{cursor}{warnings}", items.join(","))
     }
 
     /// Sends all events, page by page. An error after the first one breaks the response off.
@@ -249,7 +268,7 @@ impl Api {
         let page = files
             .search_history(&request.query, (request.cursor, request.limit))
             .await?;
-        let body = (HistoryRequest::open_page(&page) + "}").into_bytes().into();
+        let body = (request.open_page(&page) + "}").into_bytes().into();
         let head = head.field("Content-Type", "application/json");
         exchange.reply(Response { head, body }).await
     }

@@ -2,9 +2,11 @@
 
 pub(crate) mod people;
 pub(crate) mod session;
+mod setup;
 mod sign_on;
 mod tokens;
 
+pub use self::setup::setup_token;
 use filegrid_base::error::Error;
 use filegrid_http::exchange::Exchange;
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use filegrid_auth::{ConsoleUser, LoginMethod, LoginName, SecretBox, console_token};
 use filegrid_base::access_log::report_error;
 use filegrid_base::error::Error;
+use filegrid_base::history::{Activity, ActivityKind, EventClient};
 use filegrid_base::page::Page;
 use filegrid_common::registry::{Registry, Resource, ResourceKind};
 use filegrid_http::exchange::{Caller, Exchange, ResponseHead};
@@ -160,6 +161,27 @@ impl Admin {
             .settings
             .rule_for(&person.groups)
             .and_then(|rule| rule.role);
+        let mut facts = serde_json::json!({"name": name, "method": "oidc", "fingerprint": null});
+        let kind = match (role, facts.as_object_mut()) {
+            (None, Some(facts)) => {
+                facts.extend([
+                    ("reason".to_owned(), person.refusal().into()),
+                    ("count".to_owned(), 1.into()),
+                ]);
+                ActivityKind::LoginFailed
+            }
+            _ => ActivityKind::LoginSucceeded,
+        };
+        let author = exchange.author();
+        let client = EventClient {
+            protocol: Protocol::Web.name(),
+            actor: "operator",
+            name: &name,
+            address: author.address,
+            request_id: author.request_id,
+        };
+        self.gate
+            .note_in_cluster(&Activity::new(kind, 0, client, &facts.to_string()));
         let role = role.ok_or_else(|| Error::Unauthorized(person.refusal().to_owned()))?;
         console_token(secrets, &provider.resource, ConsoleUser { name, role })
     }

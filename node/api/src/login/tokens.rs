@@ -112,7 +112,9 @@ impl Api {
                 attempt.address,
             )
             .await;
-        self.login.note_attempt(&attempt, account.as_ref().err()).await;
+        self.login
+            .note_password(&attempt, &account, request.code.as_deref())
+            .await;
         let account = account?;
         exchange.log().caller = Caller::Named {
             association: Some(account.association),

@@ -160,7 +160,8 @@ fn describe<S: ResourceSettings>(
     described.set_computed(S::computed_fields(api, exchange, principal, resource)?);
     // The status of the operator's resources could reveal facts about other associations.
     if !resource.association.is_nil() {
-        described.status = S::status(&api.engines, resource)?;
+        described.status =
+            crate::jobs::with_health(&api.engines, resource, S::status(&api.engines, resource)?)?;
     }
     Ok(described)
 }

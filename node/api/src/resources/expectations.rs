@@ -1,13 +1,17 @@
 //! `/expectations`: files that must arrive, or be fetched, by a deadline.
 
 use filegrid_auth::Scope;
+use filegrid_auth::{Principal, RegistryWriter};
 use filegrid_base::error::Error;
 use filegrid_common::registry::{Resource, ResourceKind};
+use filegrid_http::exchange::Exchange;
 use filegrid_lifecycle::expectations::ExpectationSettings;
+use filegrid_tree::AssociationId;
 use serde_json::Value;
 
 use super::kind::{NoCredentials, OperatorRole, ResourceSettings, SettingsContext};
-use crate::{Engines, internal};
+use super::{Fields, ResourceRequest, settings_of};
+use crate::{Api, Engines, internal};
 
 impl ResourceSettings for ExpectationSettings {
     type Credentials = NoCredentials;
@@ -17,6 +21,31 @@ impl ResourceSettings for ExpectationSettings {
     const SCOPE: Scope = Scope::ExpectationManage;
     const IS_JOB: bool = true;
     const OPERATOR: OperatorRole = OperatorRole::Observer;
+
+    const UNSTORED_DEFAULTS: &'static [&'static str] = &["sincePrevious", "holidays", "ignoreUploader"];
+
+    /// Ignores the warnings of a response that a client sends back.
+    async fn prepare(
+        _: &RegistryWriter,
+        _: AssociationId,
+        request: &mut ResourceRequest,
+    ) -> Result<(), Error> {
+        request.settings.remove("warnings");
+        Ok(())
+    }
+
+    fn computed_fields(
+        _: &Api,
+        _: &Exchange,
+        _: &Principal,
+        expectation: &Resource,
+    ) -> Result<Fields, Error> {
+        let warnings = settings_of::<Self>(expectation)?.warnings();
+        Ok((!warnings.is_empty())
+            .then(|| ("warnings".to_owned(), warnings.into()))
+            .into_iter()
+            .collect())
+    }
 
     fn scopes(&self) -> &'static [Scope] {
         Self::SCOPES

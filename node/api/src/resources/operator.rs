@@ -136,6 +136,6 @@ async fn get_observed<S: ResourceSettings>(admin: &Admin, exchange: &mut Exchang
 fn observe<S: ResourceSettings>(admin: &Admin, resource: &Resource) -> Result<ObservedJson, Error> {
     let described = admin.resources().describe::<S>(resource)?;
     admin.overview_of(resource.association, described, || {
-        S::status(&admin.engines, resource)
+        crate::jobs::with_health(&admin.engines, resource, S::status(&admin.engines, resource)?)
     })
 }

@@ -18,6 +18,7 @@ use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::page::Page;
 use filegrid_common::limits::WEBHOOK_SECRETS_MAX_COUNT;
+use filegrid_common::registry::ASSOCIATION_OWNER;
 use filegrid_common::registry::{RegistryCommand, Webhook, WebhookChange, WebhookSecret};
 use filegrid_files::events::{EventCursor, EventFilter};
 use filegrid_http::exchange::{Exchange, RequestHead};
@@ -35,7 +36,6 @@ use crate::request::{body, query};
 use crate::response::page_writer::PageWriter;
 use crate::router::{GET, Route, RouteRules};
 use crate::{Api, Engines, internal, require_all, root_prefix, sees_root};
-use filegrid_common::registry::ASSOCIATION_OWNER;
 
 pub(crate) use self::section::WebhookSection;
 

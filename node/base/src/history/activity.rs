@@ -70,8 +70,16 @@ kinds! {
     FlowStopped = 46, "flow.stopped";
     /// A flow has made no progress with a search or a file for long.
     FlowStuck = 47, "flow.stuck";
-    /// A webhook, flow or other job has stopped, because its owner has lost a right.
+    /// A webhook, flow or other job has stopped, for example because its owner has lost a right.
     JobStopped = 51, "job.stopped";
+    /// A job has been failing, or waiting for a person, for long.
+    JobStuck = 52, "job.stuck";
+    /// A job that was stuck or stopped works again.
+    JobRecovered = 53, "job.recovered";
+    /// A client has copied a file or directory.
+    FileCopied = 54, "file.copied";
+    /// A client has removed an entry from the bin.
+    FilePurged = 55, "file.purged";
 }
 
 /// Bytes of a file that one transfer has sent.
@@ -123,6 +131,8 @@ pub struct Activity<'a> {
     pub account: Option<u64>,
     /// Path in the tree of the association; empty if the event has none.
     pub path: &'a str,
+    /// Second path by which a search finds it: the destination of a copy, or the file of a job.
+    pub other_path: &'a str,
     /// File of a download.
     pub file: Option<SentFile>,
     /// Further facts for clients, as a JSON object; empty without any.
@@ -139,6 +149,7 @@ impl<'a> Activity<'a> {
             client,
             account: None,
             path: "",
+            other_path: "",
             file: None,
             facts,
         }
@@ -157,7 +168,7 @@ impl<'a> Activity<'a> {
             kind: self.kind as u8,
             client: self.client,
             path: self.path,
-            from: "",
+            from: self.other_path,
             time_ms: self.time_ms,
             rest: &[],
         };
@@ -205,6 +216,7 @@ impl<'a> Activity<'a> {
             client: record.client,
             account,
             path: record.path,
+            other_path: record.from,
             file,
             facts: std::str::from_utf8(fields.0).ok()?,
         })

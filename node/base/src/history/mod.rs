@@ -8,4 +8,7 @@ mod record;
 
 pub use self::activity::{Activity, ActivityKind, SentFile};
 pub use self::buffer::{ActivityBatch, ActivityBuffer, UrgentActivity};
-pub use self::record::{EventClient, Record, RecordFields, put_bytes, put_number, split_records};
+pub use self::record::{
+    EventClient, Record, RecordFields, link_actor_name, put_bytes, put_number, split_actor_name,
+    split_records,
+};

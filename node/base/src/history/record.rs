@@ -17,7 +17,7 @@ pub struct EventClient<'a> {
     pub protocol: &'a str,
     /// Kind of the actor.
     pub actor: &'a str,
-    /// Name of the actor; empty for a kind without names.
+    /// Name of the actor; empty for a kind without names. See [`split_actor_name`].
     pub name: &'a str,
     /// Address of the client.
     pub address: Option<IpAddr>,
@@ -41,9 +41,29 @@ impl EventClient<'_> {
         if self.name.is_empty() {
             self.actor
         } else {
-            self.name
+            split_actor_name(self.name).0
         }
     }
+
+    /// Returns the name of the account or API user on whose behalf a link was used.
+    #[must_use]
+    pub fn owner_name(&self) -> Option<&str> {
+        split_actor_name(self.name).1.map(|(_, name)| name)
+    }
+}
+
+/// Returns the stored name of a link's actor: its ID, and the kind and name of its owner, each on a line.
+#[must_use]
+pub fn link_actor_name(id: &str, (kind, name): (&str, &str)) -> String {
+    [id, kind, name].join("\n")
+}
+
+/// Splits a stored name into that of the actor, and the kind and name of the owner if the actor is a link.
+#[must_use]
+pub fn split_actor_name(stored: &str) -> (&str, Option<(&str, &str)>) {
+    stored
+        .split_once('\n')
+        .map_or((stored, None), |(id, owner)| (id, owner.split_once('\n')))
 }
 
 /// Stored event.

@@ -30,6 +30,15 @@ pub struct Alarm {
     name: String,
     severity: String,
     text: String,
+    /// Time at which the node has first seen it, in Unix milliseconds; `None` if another node has raised it.
+    #[serde(default)]
+    since: Option<i64>,
+    /// What a person should do.
+    #[serde(default)]
+    remedy: String,
+    /// Names of some of the associations that it concerns.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub associations: Vec<String>,
 }
 
 /// Facts about a node.
@@ -42,6 +51,9 @@ pub struct NodeReport {
     free_bytes: u64,
     total_bytes: u64,
     low_water_bytes: u64,
+    /// Days until uploads are refused, at the rate of the last day; `None` if the disk does not fill up.
+    #[serde(default)]
+    full_in_days: Option<u64>,
     /// `None` before the first census, and from a node of version 0.3.
     used_bytes: Option<DiskSplit>,
     certificates: Vec<CertificateReport>,
@@ -100,6 +112,22 @@ impl Alarm {
         &self.name
     }
 
+    /// Returns true if it reports the same problem as another one.
+    #[must_use]
+    pub fn is_same(&self, other: &Self) -> bool {
+        (&self.name, &self.text) == (&other.name, &other.text)
+    }
+
+    /// Returns true if its text is about the group with an ID.
+    #[must_use]
+    pub fn names_group(&self, id: u64) -> bool {
+        let named = self
+            .text
+            .strip_prefix("the group ")
+            .and_then(|rest| rest.get(..16));
+        named.is_some_and(|named| u64::from_str_radix(named, 16) == Ok(id))
+    }
+
     /// Creates an alarm for which a person must act.
     pub fn critical(name: &str, text: impl Into<String>) -> Self {
         Self {
@@ -114,6 +142,9 @@ impl Alarm {
             name: name.to_owned(),
             severity: "warning".to_owned(),
             text: text.into(),
+            since: None,
+            remedy: super::remedies::remedy_for(name).to_owned(),
+            associations: Vec::new(),
         }
     }
 }
@@ -168,6 +199,9 @@ impl Health {
         {
             samples.retain(|sample| (0..=DAY_MS + MINUTE_MS).contains(&(now_ms - sample.at_ms)));
             samples.push_back(Sample::take(self.free_bytes()));
+            drop(samples);
+            // This notes the beginning of the new ones, also while nobody asks.
+            drop(self.alarms());
         }
     }
 
@@ -182,6 +216,11 @@ impl Health {
         let now = Sample::take(self.free_bytes());
         alarms.extend(alarms_of_counters(&self.samples.lock(), &now));
         alarms.sort_by(|first, second| first.severity.cmp(&second.severity));
+        let mut times = self.alarm_times.lock();
+        times.retain(|name, _| alarms.iter().any(|alarm| alarm.name == *name));
+        for alarm in &mut alarms {
+            alarm.since = Some(*times.entry(alarm.name.clone()).or_insert(now.at_ms));
+        }
         alarms
     }
 
@@ -252,9 +291,14 @@ impl Health {
                 "a flow cannot find or finish its files",
             ),
             (
-                sums.stopped_jobs > 0,
+                sums.jobs.stopped > 0,
                 "JobsStopped",
-                "jobs are stopped because their owner has lost a right",
+                "jobs have stopped, for example because their owner has lost a right",
+            ),
+            (
+                sums.jobs.stuck > 0,
+                "JobsStuck",
+                "jobs have been failing for long",
             ),
             (!self.warnings().is_empty(), "NoRelay", super::NO_RELAY),
         ]
@@ -278,6 +322,20 @@ impl Health {
         }
         let mut samples = self.samples.lock().clone();
         let now = Sample::take(0);
+        let room = self.free_bytes().saturating_sub(self.disk_sizes().1);
+        // A shorter time says too little about a day.
+        let full_in_days = samples
+            .front()
+            .filter(|old| now.at_ms - old.at_ms >= HOUR_MS)
+            .and_then(|old| {
+                let hours = ((now.at_ms - old.at_ms) / HOUR_MS).unsigned_abs();
+                room.checked_div(
+                    old.free_bytes
+                        .saturating_sub(self.free_bytes())
+                        .saturating_mul(24)
+                        / hours,
+                )
+            });
         samples.retain(|sample| sample.at_ms >= now.at_ms - TREND_MS);
         // The minute that has begun is shown too.
         samples.push_back(now);
@@ -299,6 +357,7 @@ impl Health {
             free_bytes: self.free_bytes(),
             total_bytes,
             low_water_bytes,
+            full_in_days,
             used_bytes: self.disk_split(),
             certificates: certificates().collect(),
             copies: worst.map(|group| CopiesReport {

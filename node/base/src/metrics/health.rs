@@ -9,6 +9,7 @@ use std::time::Instant;
 
 use parking_lot::Mutex;
 
+use super::JobCounts;
 use super::alarms::Sample;
 use crate::limits::WRITE_AGE_MAX_MS;
 
@@ -211,7 +212,9 @@ pub struct Health {
     webhooks: Mutex<WebhookHealth>,
     mirrors: Mutex<MirrorHealth>,
     flows: Mutex<FlowHealth>,
-    stopped_jobs: AtomicU64,
+    jobs: Mutex<JobCounts>,
+    /// Time at which each present alarm was first seen, in Unix milliseconds.
+    pub(super) alarm_times: Mutex<BTreeMap<String, i64>>,
     /// Usage by shard.
     usage: Mutex<BTreeMap<u8, UsageHealth>>,
 }
@@ -248,7 +251,8 @@ impl Health {
             webhooks: Mutex::default(),
             mirrors: Mutex::default(),
             flows: Mutex::default(),
-            stopped_jobs: AtomicU64::new(0),
+            jobs: Mutex::default(),
+            alarm_times: Mutex::default(),
             usage: Mutex::default(),
         })
     }
@@ -397,15 +401,14 @@ impl Health {
         *self.webhooks.lock()
     }
 
-    /// Sets the number of enabled jobs whose owner has lost a right.
-    pub fn note_stopped_jobs(&self, count: u64) {
-        self.stopped_jobs.store(count, Ordering::Relaxed);
+    /// Notes the numbers of the jobs that need a person.
+    pub fn note_jobs(&self, counts: JobCounts) {
+        *self.jobs.lock() = counts;
     }
 
-    /// Returns the number of enabled jobs whose owner has lost a right.
-    #[must_use]
-    pub fn stopped_jobs(&self) -> u64 {
-        self.stopped_jobs.load(Ordering::Relaxed)
+    /// Returns these numbers.
+    pub fn jobs(&self) -> JobCounts {
+        *self.jobs.lock()
     }
 
     /// Sets the state of the flows.

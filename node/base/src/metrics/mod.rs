@@ -8,6 +8,7 @@ mod disk_split;
 mod health;
 mod histogram;
 mod openmetrics;
+mod remedies;
 mod replica_fault;
 mod totals;
 
@@ -27,6 +28,7 @@ pub use self::health::{
 pub use self::histogram::Histogram;
 pub use self::openmetrics::{CONTENT_TYPE, text};
 pub use self::replica_fault::{RaisedFault, ReplicaFault};
+pub use self::totals::JobCounts;
 
 /// Monotonic counter with a single writing thread.
 #[derive(Debug, Default)]

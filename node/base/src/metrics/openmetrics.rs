@@ -58,8 +58,10 @@ impl Collector for NodeCollector {
         usage(&mut to, &sums.usage)?;
         mirrors(&mut to, &sums.mirrors)?;
         flows(&mut to, &sums.flows)?;
-        let help = "Webhooks, flows and other jobs that are stopped because their owner has lost a right";
-        gauge(&mut to, "jobs_stopped", help, None, sums.stopped_jobs)?;
+        let help = "Webhooks, flows and other jobs that do nothing although no user has disabled them";
+        gauge(&mut to, "jobs_stopped", help, None, sums.jobs.stopped)?;
+        let help = "Webhooks, flows and other jobs that have been failing, or waiting for a person, for long";
+        gauge(&mut to, "jobs_stuck", help, None, sums.jobs.stuck)?;
         expiry::encode(&mut to)?;
         node(&mut to, &self.0, &sums)
     }

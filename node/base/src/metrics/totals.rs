@@ -4,6 +4,15 @@ use std::collections::BTreeMap;
 
 use super::{FlowHealth, Health, LogHealth, MirrorHealth, Shortage, UsageHealth, WebhookHealth};
 
+/// Numbers of the webhooks, flows and other jobs that need a person.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct JobCounts {
+    /// Jobs that do nothing, although no user has disabled them.
+    pub stopped: u64,
+    /// Jobs that have been failing or blocked for long.
+    pub stuck: u64,
+}
+
 /// Sums of the amounts of all groups, and the greatest of their lags.
 #[derive(Debug, Default)]
 pub(super) struct Totals {
@@ -13,7 +22,7 @@ pub(super) struct Totals {
     pub webhooks: WebhookHealth,
     pub mirrors: MirrorHealth,
     pub flows: FlowHealth,
-    pub stopped_jobs: u64,
+    pub jobs: JobCounts,
     /// Reason why one of the groups refuses uploads.
     pub shortage: Option<Shortage>,
     /// Age of the oldest unfinished write, in milliseconds.
@@ -58,7 +67,8 @@ impl Totals {
             conflicts: sum.conflicts + mirrors.conflicts,
             failing: sum.failing + mirrors.failing,
         };
-        self.stopped_jobs += group.stopped_jobs();
+        self.jobs.stopped += group.jobs().stopped;
+        self.jobs.stuck += group.jobs().stuck;
         let (sum, flows) = (self.flows, group.flows());
         self.flows = FlowHealth {
             blocked_jobs: sum.blocked_jobs + flows.blocked_jobs,

@@ -49,6 +49,9 @@ struct ActivityJson<'a> {
 struct ActivityData<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     path: Option<&'a str>,
+    /// Destination of a copy, if the consumer sees it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    to: Option<Cow<'a, str>>,
     #[serde(flatten)]
     file: Option<FileJson>,
     #[serde(flatten)]
@@ -80,13 +83,30 @@ pub(super) fn has_subject(activity: &Activity<'_>) -> bool {
                 | ActivityKind::FlowStopped
                 | ActivityKind::FlowStuck
                 | ActivityKind::JobStopped
+                | ActivityKind::JobStuck
+                | ActivityKind::JobRecovered
+                | ActivityKind::LoginSucceeded
+                | ActivityKind::LoginFailed
                 | ActivityKind::KeyExpiring
         )
 }
 
+fn is_login(activity: &Activity<'_>) -> bool {
+    matches!(
+        activity.kind,
+        ActivityKind::LoginSucceeded | ActivityKind::LoginFailed
+    )
+}
+
 impl ClientActivity {
     /// Creates the event. `path` is that from the root of the consumer, and empty for the root.
-    pub(super) fn new(association: AssociationId, number: u64, activity: &Activity<'_>, path: &str) -> Self {
+    pub(super) fn new(
+        association: AssociationId,
+        number: u64,
+        activity: &Activity<'_>,
+        (filter, path): (&EventFilter, &str),
+        description: Option<String>,
+    ) -> Self {
         // The numbers repeat after a restore, and those of the cluster's own events on each node.
         let id = format!("{}-a{number}", activity.time_ms);
         let path = has_subject(activity).then_some(if path.is_empty() { "/" } else { path });
@@ -101,6 +121,9 @@ impl ClientActivity {
             timestamp: &time,
             data: ActivityData {
                 path,
+                to: filter
+                    .below_root(activity.other_path)
+                    .filter(|_| activity.kind == ActivityKind::FileCopied),
                 file: activity.file.map(|file| FileJson {
                     version: file.version,
                     size: file.size,
@@ -113,8 +136,8 @@ impl ClientActivity {
                 },
                 protocol: client.protocol,
                 actor: EventActor {
-                    kind: client.actor.to_owned(),
-                    name: client.name.to_owned(),
+                    description,
+                    ..EventActor::new(client.actor, client.name)
                 },
                 client_address: client.address,
                 request_id: (client.request_id != 0).then(|| format!("{:016x}", client.request_id)),
@@ -160,6 +183,18 @@ pub(super) struct OwnActivities {
 }
 
 impl OwnActivities {
+    fn manages_job(self, activity: &Activity<'_>) -> bool {
+        let facts: serde_json::Value = serde_json::from_str(activity.facts).unwrap_or_default();
+        let kind = facts
+            .get("kind")
+            .and_then(|kind| kind.as_str()?.split(' ').next());
+        kind.is_some_and(|kind| {
+            self.scopes
+                .iter()
+                .any(|scope| scope.name().strip_suffix(".manage") == Some(kind))
+        })
+    }
+
     /// Returns true for a download by the account's link, and for an event of an object that it manages.
     fn contain(self, activity: &Activity<'_>) -> bool {
         use ActivityKind as Kind;
@@ -174,6 +209,7 @@ impl OwnActivities {
             | Kind::FlowUncertain
             | Kind::FlowStopped
             | Kind::FlowStuck => self.scopes.has(Scope::FlowManage),
+            Kind::JobStopped | Kind::JobStuck | Kind::JobRecovered => self.manages_job(activity),
             Kind::KeyExpiring => self.scopes.has(Scope::KeyManage),
             _ => false,
         }
@@ -194,11 +230,7 @@ impl EventFilter {
     /// A gap concerns everybody.
     pub(super) fn place_of<'a>(&self, activity: &Activity<'a>) -> Option<Cow<'a, str>> {
         if let Some(own) = self.own_activities {
-            let is_login = matches!(
-                activity.kind,
-                ActivityKind::LoginSucceeded | ActivityKind::LoginFailed
-            );
-            if is_login && activity.account == Some(own.account) {
+            if is_login(activity) && activity.account == Some(own.account) {
                 return Some("".into());
             }
             own.contain(activity).then_some(())?;
@@ -229,7 +261,7 @@ impl EventFilter {
         if has_subject(activity) {
             return root.is_empty() || self.shows_file(activity.path, false);
         }
-        if self.paths.is_none() || activity.path.is_empty() {
+        if self.paths.is_none() || activity.path.is_empty() || is_login(activity) {
             return true;
         }
         let paths = serde_json::from_str(activity.facts)
@@ -293,7 +325,7 @@ pub fn next_activities(
                 .place_of(&activity)
                 .filter(|path| is_wanted && filter.admits(&activity, path));
             left -= usize::from(path.is_some());
-            Some(path.map(|path| ClientActivity::new(association, number, &activity, &path)))
+            Some(path.map(|path| ClientActivity::new(association, number, &activity, (filter, &path), None)))
         },
     )?;
     // A position after the last one is of a `DATA` that an older copy has replaced.

@@ -79,6 +79,25 @@ pub struct EventActor {
     pub kind: String,
     /// Name; empty for a kind without names.
     pub name: String,
+    /// Account or API user on whose behalf a link was used.
+    #[serde(rename = "onBehalfOf", skip_serializing_if = "Option::is_none")]
+    pub(super) on_behalf_of: Option<Box<Self>>,
+    /// Present description of the link, API user, flow or rule. Only the history has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) description: Option<String>,
+}
+
+impl EventActor {
+    /// Creates the actor from its kind and its name as events store it.
+    pub(super) fn new(kind: &str, stored_name: &str) -> Self {
+        let (name, owner) = filegrid_base::history::split_actor_name(stored_name);
+        Self {
+            kind: kind.to_owned(),
+            name: name.to_owned(),
+            on_behalf_of: owner.map(|(kind, name)| Box::new(Self::new(kind, name))),
+            description: None,
+        }
+    }
 }
 
 /// Place of an event among those of its change.
@@ -132,10 +151,7 @@ impl ClientEvent {
                 checksum: None,
                 placeholder: stored.kind.is_placeholder(),
                 protocol: stored.protocol.clone(),
-                actor: EventActor {
-                    kind: stored.actor.clone(),
-                    name: stored.name.clone(),
-                },
+                actor: EventActor::new(&stored.actor, &stored.name),
                 client_address: stored.address,
                 request_id: (stored.request_id != 0).then(|| format!("{:016x}", stored.request_id)),
                 reference: Some(stored.reference.clone()).filter(|text| !text.is_empty()),

@@ -1,22 +1,28 @@
 //! Searches of the history, with the rights of the reader.
 
+use std::borrow::Cow;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use filegrid_auth::Scope;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{Party, Slice};
+use filegrid_base::history::Record;
 use filegrid_base::history::{Activity, ActivityKind};
 use filegrid_common::calendar::DAY_MS;
 use filegrid_common::registry::Registry;
 use filegrid_store::{FoundEvent, HistoryKey, HistoryPage, HistorySearch, PathHint, Probe, StoredEvent};
+use filegrid_tree::TreePath;
 use filegrid_tree::{AssociationId, EventKind, View};
 
 use super::activities::{ClientActivity, has_subject};
 use super::cursor::EventCursor;
 use super::feed::client_event;
 use super::filter::{EventFilter, EventType, VisibleEffect};
+use super::timeline::Name;
 use crate::limits::HISTORY_PAGE_TIMEOUT;
+use crate::limits::TIMELINE_NAMES_MAX_COUNT;
 use crate::{Gate, UserFiles};
 
 /// Conditions of a search. An event must meet all that are given.
@@ -30,7 +36,11 @@ pub struct HistoryQuery {
     pub types: Vec<String>,
     /// Patterns of paths from the root of the reader.
     pub paths: Vec<String>,
-    /// Name of the actor, or its kind if it has no name.
+    /// Path of a file from the root of the reader, which is followed through moves, copies and flows.
+    pub file: Option<TreePath>,
+    /// Part of a last name, in lower case.
+    pub name: Option<String>,
+    /// Name of the actor or of the owner of a link, or the kind of an actor without a name.
     pub actor: Option<String>,
     /// Address of the client.
     pub address: Option<IpAddr>,
@@ -95,11 +105,18 @@ struct HistoryReader<'a> {
     filter: EventFilter,
     patterns: EventFilter,
     hints: Vec<PathHint>,
+    /// Names of the file of a timeline, in the tree; empty for another search.
+    names: Vec<Name>,
+    registry: Arc<Registry>,
 }
 
 impl<'a> HistoryReader<'a> {
     /// Creates the reader for a user, or else for the operator.
-    fn new(query: &'a HistoryQuery, user: Option<&UserFiles>) -> Result<Self, Error> {
+    fn new(
+        query: &'a HistoryQuery,
+        user: Option<&UserFiles>,
+        registry: Arc<Registry>,
+    ) -> Result<Self, Error> {
         let root = user.map(UserFiles::root).cloned().unwrap_or_default();
         let limited = |filter: EventFilter| match user {
             Some(user) => user.limit_events(&filter),
@@ -111,8 +128,15 @@ impl<'a> HistoryReader<'a> {
         }
         // With folders, the hints begin at the root of the account instead of that of the tree.
         let top = if filter.view.is_some() { "" } else { &filter.root };
+        let locate = |file: &TreePath| user.map_or_else(|| Ok(file.clone()), |user| user.path(file));
         Ok(Self {
             query,
+            names: query
+                .file
+                .iter()
+                .map(|file| locate(file).map(Name::asked))
+                .collect::<Result<_, _>>()?,
+            registry,
             patterns: limited(EventFilter::new(&root, &[], &query.paths, Some(&[]))?),
             hints: query.paths.iter().map(|pattern| hint_of(top, pattern)).collect(),
             filter,
@@ -128,7 +152,9 @@ impl<'a> HistoryReader<'a> {
         kinds.retain(|kind| self.filter.own_activities.is_none() || EventKind::from_number(*kind).is_none());
         let mut probe = Probe::new(since_ms.max(query.since_ms.unwrap_or(i64::MIN))..=until_ms, kinds);
         probe.require(query.actor.as_deref(), query.address, query.request_id);
-        if self.filter.view.is_none() {
+        if !self.names.is_empty() {
+            self.names.iter().for_each(|name| probe.allow_paths(&name.hint()));
+        } else if self.filter.view.is_none() {
             self.hints.iter().for_each(|hint| probe.allow_paths(hint));
         }
         probe
@@ -151,33 +177,78 @@ impl<'a> HistoryReader<'a> {
             && (self.patterns.shows_file(path, false) || (has_contents && self.hints.iter().any(is_above)))
     }
 
+    /// Returns true if an event meets the conditions on paths, names and the timeline.
+    fn concerns_wanted_file(&self, record: &Record<'_>, has_contents: bool) -> bool {
+        if self.hints.is_empty() && self.names.is_empty() && self.query.name.is_none() {
+            return true;
+        }
+        // The path of a job or login only decides who sees it.
+        let is_subject = Activity::of(record).is_none_or(|activity| has_subject(&activity));
+        let record = Record {
+            path: if is_subject { record.path } else { "" },
+            ..*record
+        };
+        let paths = [record.path, record.from];
+        let has_part = |part: &String| {
+            let shown = paths
+                .iter()
+                .filter(|path| !path.is_empty())
+                .filter_map(|path| self.filter.below_root(path));
+            shown.into_iter().any(|path| {
+                path.rsplit('/')
+                    .next()
+                    .is_some_and(|name| name.to_lowercase().contains(part))
+            })
+        };
+        (self.hints.is_empty() || paths.iter().any(|path| self.matches(path, has_contents)))
+            && (self.names.is_empty() || self.names.iter().any(|name| name.has(&record)))
+            && self.query.name.as_ref().is_none_or(has_part)
+    }
+
+    /// Returns the present description of a link, API user, flow or rule that has caused an event.
+    fn describe_actor(&self, found: &FoundEvent<'_>) -> Option<String> {
+        let (client, registry) = (found.record.client, &self.registry);
+        let description = match client.actor {
+            "user" => registry.user(found.association, client.name)?.description.clone(),
+            "link" | "flow" | "retention" => {
+                let resource = registry.resource(found.association, client.search_name().parse().ok()?)?;
+                let settings: serde_json::Value = serde_json::from_str(&resource.settings).ok()?;
+                settings.get("description")?.as_str()?.to_owned()
+            }
+            _ => return None,
+        };
+        // An account without `history.read` knows only the descriptions of its own links.
+        let may_know = self.filter.own_activities.is_none() || client.actor != "user";
+        Some(description).filter(|text| may_know && !text.is_empty())
+    }
+
     /// Returns an event as JSON, if the reader sees it and the query wants it.
     fn show(&self, view: &dyn View, found: &FoundEvent<'_>) -> Result<Option<String>, Error> {
         let (query, record) = (self.query, &found.record);
         let has_contents = EventKind::from_number(record.kind).is_some_and(EventKind::has_contents);
-        let is_wanted = query
-            .actor
-            .as_ref()
-            .is_none_or(|name| name == record.client.search_name())
-            && query
-                .address
-                .is_none_or(|address| record.client.address == Some(address))
+        let is_wanted = query.actor.as_ref().is_none_or(|name| {
+            name == record.client.search_name() || Some(name.as_str()) == record.client.owner_name()
+        }) && query
+            .address
+            .is_none_or(|address| record.client.address == Some(address))
             && query.request_id.is_none_or(|id| id == record.client.request_id)
-            && (self.hints.is_empty()
-                || [record.path, record.from]
-                    .iter()
-                    .any(|path| self.matches(path, has_contents)));
+            && self.concerns_wanted_file(record, has_contents);
         if !is_wanted {
             return Ok(None);
         }
+        let description = self.describe_actor(found);
         if let Some(activity) = Activity::of(record) {
-            let path = self
-                .filter
-                .place_of(&activity)
-                .filter(|_| self.hints.is_empty() || has_subject(&activity));
-            return Ok(
-                path.map(|path| ClientActivity::new(found.association, found.number, &activity, &path).json)
-            );
+            let describe = |path: Cow<'_, str>| {
+                ClientActivity::new(
+                    found.association,
+                    found.number,
+                    &activity,
+                    (&self.filter, &path),
+                    description,
+                )
+                .json
+            };
+            return Ok(self.filter.place_of(&activity).map(describe));
         }
         let invalid = || Error::Damaged("cannot read a stored event: its row is invalid".to_owned());
         let event = StoredEvent::of(found.number, record).ok_or_else(invalid)?;
@@ -192,7 +263,8 @@ impl<'a> HistoryReader<'a> {
             format!("{}-{}", event.change, event.index),
             EventCursor::after(event.sequence),
         );
-        let event = client_event(view, found.association, &event, id, visible, cursor)?;
+        let mut event = client_event(view, found.association, &event, id, visible, cursor)?;
+        event.data.actor.description = description;
         serde_json::to_string(&event)
             .map(Some)
             .map_err(|error| Error::Internal(error.to_string()))
@@ -216,10 +288,50 @@ impl Gate {
         query: &HistoryQuery,
         (cursor, limit): (HistoryKey, usize),
     ) -> Result<HistoryPage, Error> {
-        let reader = HistoryReader::new(query, None)?;
+        let mut reader = HistoryReader::new(query, None, self.registry().current())?;
+        self.find_names(
+            Party::Association(AssociationId::NIL),
+            associations,
+            &mut reader,
+            i64::MIN,
+        )
+        .await?;
         let search = HistorySearch::new(associations, reader.probe(i64::MIN), cursor, limit);
         self.run_search(Party::Association(AssociationId::NIL), search, &reader)
             .await
+    }
+
+    /// Adds the other names of the file of a timeline, as far as the reader sees them.
+    async fn find_names(
+        &self,
+        party: Party,
+        associations: &[AssociationId],
+        reader: &mut HistoryReader<'_>,
+        since_ms: i64,
+    ) -> Result<(), Error> {
+        let (filter, names, mut index) = (&reader.filter, &mut reader.names, 0);
+        let (end, mut slice) = (clock::monotonic() + HISTORY_PAGE_TIMEOUT, Slice::first());
+        while let Some(name) = names.get_mut(index) {
+            let mut search = HistorySearch::new(associations, name.probe(since_ms), HistoryKey::END, 1);
+            let (mut steps, mut continues) = (Vec::new(), true);
+            // A name that many files have had is followed only for the latest ones.
+            while continues && steps.len() < 4 * TIMELINE_NAMES_MAX_COUNT && clock::monotonic() < end {
+                continues = search.step(self.store().view().as_ref(), |found| {
+                    let is_seen = |path: &TreePath| filter.below_root(path.as_str()).is_some();
+                    steps.extend(
+                        name.step_in(&found.record)
+                            .filter(|step| is_seen(&step.from) && is_seen(&step.to)),
+                    );
+                    Ok::<_, Error>(None)
+                })?;
+                slice.renew(party).await;
+            }
+            let further = name.follow(steps);
+            names.extend(further);
+            names.truncate(TIMELINE_NAMES_MAX_COUNT);
+            index += 1;
+        }
+        Ok(())
     }
 
     async fn run_search(
@@ -270,10 +382,22 @@ impl UserFiles {
         } else {
             &[Scope::HistoryRead]
         })?;
-        let (reader, association) = (HistoryReader::new(query, Some(self))?, self.association());
+        let registry = self.gate().registry().current();
+        let (mut reader, association) = (
+            HistoryReader::new(query, Some(self), registry)?,
+            self.association(),
+        );
         let since_ms = reader
             .filter
             .visible_since(self.store().view().as_ref(), association, i64::MIN)?;
+        self.gate()
+            .find_names(
+                Party::Association(association),
+                &[association],
+                &mut reader,
+                since_ms,
+            )
+            .await?;
         let search = HistorySearch::new(&[association], reader.probe(since_ms), cursor, limit);
         let page = self
             .gate()

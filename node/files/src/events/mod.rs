@@ -15,6 +15,8 @@ mod path_patterns;
 mod server_event;
 mod streams;
 mod tally;
+mod timeline;
+mod traffic;
 mod user_events;
 
 #[cfg(test)]
@@ -33,4 +35,5 @@ pub use self::server_event::ServerEvent;
 pub(crate) use self::streams::EventStreams;
 pub use self::streams::OpenStream;
 pub use self::tally::{Tally, WantedFiles};
+pub use self::traffic::{HourSums, Sender, Sums, TrafficCounter};
 pub use self::user_events::UserEvents;

@@ -6,6 +6,7 @@ use std::ops::RangeInclusive;
 
 use filegrid_base::error::Error;
 use filegrid_base::history::{Activity, ActivityKind, SentFile};
+use filegrid_store::PathHint;
 use filegrid_store::{EventLog, FoundEvent, HistoryKey, HistorySearch, Probe, StoredEvent};
 use filegrid_tree::{AssociationId, EventKind, TreePath};
 
@@ -28,6 +29,8 @@ pub struct WantedFiles<'a> {
     pub min_bytes: u64,
     /// True for files that clients have fetched, false for those that have arrived.
     pub are_fetched: bool,
+    /// True if a download by the actor that has stored the file does not count.
+    pub ignores_uploader: bool,
 }
 
 /// Search that counts files, step by step.
@@ -46,6 +49,15 @@ struct Counter {
     parts: BTreeMap<(u64, u64), u64>,
     /// Positions in moved or copied directories, whose files arrive with them.
     directories: Vec<EventCursor>,
+    /// Downloads that count unless their actor has stored the file; `None` if all count.
+    doubtful: Option<Vec<Download>>,
+}
+
+/// Download, and the search for an upload of its file by the same actor.
+struct Download {
+    file: SentFile,
+    actor: String,
+    search: HistorySearch,
 }
 
 impl WantedFiles<'_> {
@@ -93,6 +105,7 @@ impl Tally {
                 files: HashSet::new(),
                 parts: BTreeMap::new(),
                 directories: Vec::new(),
+                doubtful: wanted.ignores_uploader.then(Vec::new),
             },
         })
     }
@@ -110,6 +123,9 @@ impl Tally {
     /// If the tree cannot be read.
     pub fn step(&mut self, log: &EventLog) -> Result<bool, Error> {
         let counter = &mut self.counter;
+        if let Some(download) = counter.doubtful.as_mut().and_then(Vec::pop) {
+            return counter.check(download, log).map(|()| true);
+        }
         let Some(cursor) = counter.directories.pop() else {
             let add = |found: &FoundEvent<'_>| {
                 counter.add(found);
@@ -168,12 +184,51 @@ impl Counter {
         }
     }
 
+    fn add_download(&mut self, association: AssociationId, activity: &Activity<'_>, file: SentFile) {
+        let Some(doubtful) = &mut self.doubtful else {
+            return self.add_fetched(file);
+        };
+        let (actor, (directory, name)) = (
+            activity.client.search_name(),
+            activity.path.rsplit_once('/').unwrap_or_default(),
+        );
+        let mut probe = Probe::new(i64::MIN..=activity.time_ms, EventKind::ALL.map(|kind| kind as u8));
+        probe.require(Some(actor), None, None);
+        probe.allow_paths(&PathHint {
+            directory: directory.to_owned(),
+            name: Some(name.to_owned()),
+        });
+        let search = HistorySearch::new(&[association], probe, HistoryKey::END, 1);
+        doubtful.push(Download {
+            file,
+            actor: actor.to_owned(),
+            search,
+        });
+    }
+
+    /// Searches a step further for the upload, and counts the download once it is certain that there is none.
+    fn check(&mut self, mut download: Download, log: &EventLog) -> Result<(), Error> {
+        let mut is_own = false;
+        let continues = download.search.step(log.view().as_ref(), |found| {
+            let change = StoredEvent::of(found.number, &found.record);
+            is_own |= found.record.client.search_name() == download.actor
+                && change.is_some_and(|change| change.version == download.file.version);
+            Ok::<_, Error>(None)
+        })?;
+        match &mut self.doubtful {
+            _ if is_own => {}
+            Some(doubtful) if continues => doubtful.push(download),
+            _ => self.add_fetched(download.file),
+        }
+        Ok(())
+    }
+
     fn add(&mut self, found: &FoundEvent<'_>) {
         if let Some((activity, file)) =
             Activity::of(&found.record).and_then(|activity| Some((activity, activity.file?)))
         {
             if file.size >= self.min_bytes && self.filter.shows_file(activity.path, false) {
-                self.add_fetched(file);
+                self.add_download(found.association, &activity, file);
             }
         } else if let Some(event) = StoredEvent::of(found.number, &found.record) {
             match self.filter.effect(&event) {

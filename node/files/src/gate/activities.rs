@@ -1,9 +1,14 @@
 //! Activities of requests and sessions, for the history.
 
+use std::borrow::Cow;
+
 use filegrid_auth::Scope;
 use filegrid_auth::session_log::Operation;
+use filegrid_base::history::link_actor_name;
 use filegrid_base::history::{Activity, ActivityKind, EventClient, SentFile};
+use filegrid_common::cluster_version::Level;
 use filegrid_common::safe_text::hide_secrets;
+use filegrid_tree::AssociationId;
 use filegrid_tree::TreePath;
 use serde_json::json;
 
@@ -60,12 +65,14 @@ impl Gate {
         let reason = reason.get(..reason.floor_char_boundary(FAILURE_REASON_MAX_BYTES));
         let facts =
             json!({"operation": failure.operation, "bytes": failure.bytes, "reason": reason}).to_string();
-        let activity = Activity {
-            account: grant.account(),
-            path,
-            ..Activity::new(kind, 0, event_client(grant, client), &facts)
-        };
-        self.0.shared.activities.add(grant.association(), &activity);
+        self.note(
+            grant,
+            client,
+            Activity {
+                path,
+                ..Activity::new(kind, 0, EventClient::SYSTEM, &facts)
+            },
+        );
     }
 }
 
@@ -83,27 +90,75 @@ fn without_paths(reason: &str, path: &TreePath) -> String {
     }
 }
 
-fn event_client<'a>(grant: &'a Grant, client: &Client) -> EventClient<'a> {
-    let (actor, name) = grant.actor_name();
-    EventClient {
-        protocol: client.protocol.name(),
-        actor,
-        name,
-        address: Some(client.address),
-        request_id: client.request_id.number(),
+impl Gate {
+    /// Returns true if events may have the types and fields of 0.4, which earlier versions cannot read.
+    fn has_new_events(&self) -> bool {
+        self.registry().current().cluster_version() >= Level::V0_4
+    }
+
+    /// Returns the kind of a grant's actor, and its name as events store it.
+    pub(crate) fn event_actor<'g>(&self, grant: &'g Grant) -> (&'static str, Cow<'g, str>) {
+        let (kind, name) = grant.actor_name();
+        match grant
+            .creator()
+            .filter(|_| grant.link().is_some() && self.has_new_events())
+        {
+            Some(owner) => {
+                let owner = owner.actor();
+                (kind, link_actor_name(name, (owner.kind(), owner.name())).into())
+            }
+            None => (kind, name.into()),
+        }
+    }
+
+    /// Adds an activity, with the grant and the client as its cause.
+    fn note(&self, grant: &Grant, client: &Client, activity: Activity<'_>) {
+        let (actor, name) = self.event_actor(grant);
+        let client = EventClient {
+            protocol: client.protocol.name(),
+            actor,
+            name: &name,
+            address: Some(client.address),
+            request_id: client.request_id.number(),
+        };
+        let activity = Activity {
+            client,
+            account: grant.account(),
+            ..activity
+        };
+        self.0.shared.activities.add(grant.association(), &activity);
+    }
+
+    /// Adds an activity to the history of the cluster itself, such as a login to the console.
+    pub fn note_in_cluster(&self, activity: &Activity<'_>) {
+        self.0.shared.activities.add(AssociationId::NIL, activity);
     }
 }
 
 impl UserFiles {
     pub(crate) fn note_download(&self, path: &str, file: SentFile) {
-        let client = event_client(self.grant(), self.client());
-        let activity = Activity {
-            account: self.account(),
-            path,
-            file: Some(file),
-            ..Activity::new(ActivityKind::FileDownloaded, 0, client, "")
-        };
-        self.gate().shared().activities.add(self.association(), &activity);
+        let activity = Activity::new(ActivityKind::FileDownloaded, 0, EventClient::SYSTEM, "");
+        self.gate().note(
+            self.grant(),
+            self.client(),
+            Activity {
+                path,
+                file: Some(file),
+                ..activity
+            },
+        );
+    }
+
+    /// Reports a copy or a purge, whose change has no event that names its source.
+    pub(crate) fn note_use(&self, kind: ActivityKind, path: &str, other_path: &str) {
+        if self.gate().has_new_events() {
+            let activity = Activity {
+                path,
+                other_path,
+                ..Activity::new(kind, 0, EventClient::SYSTEM, "")
+            };
+            self.gate().note(self.grant(), self.client(), activity);
+        }
     }
 
     /// Reports an operation that was refused for lack of a right.

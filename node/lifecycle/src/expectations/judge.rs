@@ -21,6 +21,7 @@ use tokio::time::timeout;
 use super::settings::ExpectationSettings;
 use super::{ExpectationKind, Outcome, Progress, Verdict, progress_key, settings_of};
 use crate::context::LifecycleContext;
+use crate::cron::CronSchedule;
 
 /// Time after a deadline in which the downloads before it reach the history.
 pub(super) const SETTLE_MS: i64 = 2000;
@@ -28,6 +29,7 @@ pub(super) const SETTLE_MS: i64 = 2000;
 const RECOUNT_PAUSE_MS: i64 = 2000;
 /// Pause after a long count, as a multiple of its duration.
 const RECOUNT_PAUSE_FACTOR: i64 = 20;
+const HOUR_MS: i64 = 3_600_000;
 /// Longest sleep. The wall clock may be set meanwhile.
 const SLEEP_MAX_MS: i64 = 60_000;
 
@@ -36,6 +38,7 @@ pub(super) struct Judge<'a> {
     context: &'a LifecycleContext,
     resource: &'a Resource,
     settings: ExpectationSettings,
+    deadlines: CronSchedule,
     slice: TimeSlice,
     progress: Progress,
 }
@@ -55,6 +58,7 @@ impl<'a> Judge<'a> {
             context,
             resource,
             settings: settings_of(resource)?,
+            deadlines: settings_of(resource)?.deadlines()?,
             slice,
             progress: stored.unwrap_or_else(|| Progress::new(resource)),
         };
@@ -70,7 +74,6 @@ impl<'a> Judge<'a> {
 
     /// Runs until the job must stop, or has new settings.
     pub(super) async fn run(mut self, job: &Job<ExpectationKind>) -> Result<(), Error> {
-        let deadlines = self.settings.deadlines()?;
         let (mut recount_at, mut counted_at, mut recount_pause_ms) = (Some(0), 0, RECOUNT_PAUSE_MS);
         loop {
             while let Some(signal) = job.take_signal() {
@@ -84,7 +87,8 @@ impl<'a> Judge<'a> {
             self.progress = self.progress.for_clock(now_ms);
             // The history knows nothing of earlier deadlines.
             let known_ms = now_ms - i64::from(self.history_days().max(1)) * DAY_MS;
-            let deadline = deadlines
+            let deadline = self
+                .deadlines
                 .next_after(self.progress.position().max(known_ms))
                 .unwrap_or(i64::MAX);
             let due_at = deadline.saturating_add(SETTLE_MS);
@@ -121,8 +125,31 @@ impl<'a> Judge<'a> {
         registry.history_limits(self.resource.association).days
     }
 
-    /// Counts the files from the beginning of a deadline's period to a time, until there are enough.
-    async fn count(&self, deadline: i64, until_ms: i64) -> Result<u64, Error> {
+    /// Returns the time after which files count for a deadline, unless the one before it was missed.
+    fn period_start(&self, deadline: i64) -> i64 {
+        let previous = self
+            .settings
+            .since_previous
+            .then(|| self.deadlines.last_before(deadline));
+        previous.flatten().unwrap_or(deadline - self.settings.within_ms())
+    }
+
+    /// Returns the time up to which a file counts for a missed deadline, and not for the next one.
+    ///
+    /// `None` if the periods overlap by design, so that each file counts for several deadlines.
+    fn late_until(&self, missed: i64, next: i64) -> Option<i64> {
+        let start = self.period_start(next);
+        // A day is an hour shorter when the clocks change.
+        let slack_ms = if next - missed >= DAY_MS - HOUR_MS {
+            HOUR_MS
+        } else {
+            0
+        };
+        (start >= missed - slack_ms).then(|| missed.midpoint(next).max(start))
+    }
+
+    /// Counts the files after one time and up to another, until there are enough.
+    async fn count(&self, after_ms: i64, until_ms: i64) -> Result<u64, Error> {
         let (resource, events) = (self.resource, &self.context.events);
         let root = TreePath::from_walk(&resource.root);
         // Who takes the expectation over must not learn more than its own change feed shows.
@@ -133,7 +160,7 @@ impl<'a> Judge<'a> {
             resource.association,
             creator.or(is_of_association.then_some(resource.created_at)),
         );
-        let period = deadline - self.settings.within_ms() + 1..=until_ms;
+        let period = after_ms + 1..=until_ms;
         let mut tally = Tally::new(events, owner, &self.settings.wanted(&root), period)?;
         while tally.count() < self.settings.min_files && tally.step(events)? {
             self.slice.renew().await;
@@ -153,7 +180,12 @@ impl<'a> Judge<'a> {
     }
 
     async fn judge(&mut self, deadline: i64) -> Result<(), Error> {
-        let files = self.count(deadline, deadline).await?;
+        let last = self.progress.last.filter(|_| !self.progress.is_last_outdated);
+        let missed = last.filter(|last| last.result != Outcome::Met && last.deadline < deadline);
+        let start = missed.and_then(|missed| self.late_until(missed.deadline, deadline));
+        let start = start.unwrap_or_else(|| self.period_start(deadline));
+        let files = self.count(start, deadline).await?;
+        self.progress.counted_after = Some(start);
         let is_met = files >= self.settings.min_files;
         self.progress = self.progress.after(deadline);
         self.progress.is_last_outdated = false;
@@ -170,7 +202,13 @@ impl<'a> Judge<'a> {
         let Some(deadline) = self.progress.missed() else {
             return Ok(());
         };
-        let files = self.count(deadline, next).await?;
+        let start = self
+            .progress
+            .counted_after
+            .unwrap_or_else(|| self.period_start(deadline));
+        let files = self
+            .count(start, self.late_until(deadline, next).unwrap_or(next))
+            .await?;
         if files < self.settings.min_files {
             return Ok(());
         }
@@ -199,9 +237,15 @@ impl<'a> Judge<'a> {
             "files": files,
             "minFiles": settings.min_files,
         });
+        if let Some(facts) = facts.as_object_mut().filter(|_| result == Outcome::Missed) {
+            let name = Some(settings.description.clone()).filter(|name| !name.is_empty());
+            let name = name.unwrap_or_else(|| settings.paths.join(", "));
+            let summary = format!("{name}: {}", settings.describe_miss(deadline, files));
+            facts.insert("summary".to_owned(), summary.trim_start_matches(": ").into());
+        }
         let days = self.history_days();
         if result == Outcome::Missed
-            && settings.within_ms() > i64::from(days) * DAY_MS
+            && deadline - self.period_start(deadline) > i64::from(days) * DAY_MS
             && let Some(facts) = facts.as_object_mut()
         {
             let text =

@@ -16,6 +16,7 @@ use filegrid_base::error::Error;
 use filegrid_base::stop_signal::StopSignal;
 use filegrid_common::registry::{Registry, Resource, ResourceKind};
 use filegrid_jobs::{Job, JobKey, JobKind, Supervisor, rows};
+use filegrid_jobs::{JobHealth, JobState};
 use filegrid_store::Consumer;
 use serde::{Deserialize, Serialize};
 
@@ -62,6 +63,9 @@ struct Progress {
     /// True if `last` was judged with earlier settings.
     #[serde(default)]
     is_last_outdated: bool,
+    /// Time after which files count for `last`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    counted_after: Option<i64>,
 }
 
 impl Progress {
@@ -72,6 +76,7 @@ impl Progress {
             repeated_until: None,
             last: None,
             is_last_outdated: false,
+            counted_after: None,
         }
     }
 
@@ -136,7 +141,7 @@ pub struct ExpectationStatus {
     /// Reason why it judges nothing.
     stopped_reason: Option<String>,
     /// Time in Unix milliseconds; `None` while it is stopped.
-    next_deadline: Option<i64>,
+    pub next_deadline: Option<i64>,
     last: Option<Verdict>,
 }
 
@@ -178,6 +183,36 @@ impl JobKind for ExpectationKind {
         may_run.then(|| Arc::clone(resource))
     }
 
+    fn health(supervisor: &Supervisor<Self>, key: JobKey) -> Result<JobHealth, Error> {
+        let context = &supervisor.kind.0;
+        let registry = context.registrar.current();
+        let resource = registry
+            .resource(key.association, key.id)
+            .ok_or_else(|| crate::missing_job(key))?;
+        if let Some(reason) = stopped_reason(&registry, resource) {
+            return Ok(JobHealth::stopped(reason));
+        }
+        let progress: Option<Progress> = rows::read(context.events.view().as_ref(), &progress_key(resource))?;
+        let progress = progress.map(|progress| progress.for_settings(resource, clock::now_ms()));
+        Ok(
+            match progress.and_then(|progress| progress.last.filter(|_| !progress.is_last_outdated)) {
+                Some(last) if last.result == Outcome::Missed => {
+                    let cause = settings_of(resource)?.describe_miss(last.deadline, last.files);
+                    // A missed deadline has an event of its own, and nothing here is stuck.
+                    let health = JobHealth::fault(JobState::Blocked, cause, "ask the partner for the files");
+                    JobHealth {
+                        stuck_after_ms: Some(0),
+                        ..health.since(Some(last.deadline))
+                    }
+                }
+                last => JobHealth {
+                    last_success_at: last.map(|last| last.judged_at),
+                    ..JobHealth::default()
+                },
+            },
+        )
+    }
+
     async fn run(
         supervisor: &Supervisor<Self>,
         job: &Arc<Job<Self>>,
@@ -202,6 +237,10 @@ impl Expectations {
 
     pub(crate) async fn run(&self, stop: StopSignal) {
         self.0.run(stop).await;
+    }
+
+    pub(crate) fn health(&self, key: JobKey) -> Result<JobHealth, Error> {
+        self.0.health(key)
     }
 
     /// Returns the state of an expectation.

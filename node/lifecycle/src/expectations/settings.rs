@@ -54,6 +54,15 @@ pub struct ExpectationSettings {
     /// Event that counts.
     #[serde(default)]
     pub on: Awaited,
+    /// True if the period of each deadline begins at the previous one, whatever `within_minutes` is.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub since_previous: bool,
+    /// Days without deadlines, each as `2027-03-26`, or as `12-25` for every year.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub holidays: Vec<String>,
+    /// True if a download by whoever has uploaded the file does not count.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ignore_uploader: bool,
 }
 
 fn one_day() -> u32 {
@@ -69,7 +78,37 @@ impl ExpectationSettings {
     pub const SCOPES: &'static [Scope] = &[Scope::ExpectationManage, Scope::FileList];
 
     pub(super) fn deadlines(&self) -> Result<CronSchedule, Error> {
-        CronSchedule::parse(&self.schedule, &self.time_zone)
+        CronSchedule::parse(&self.schedule, &self.time_zone)?.without(&self.holidays)
+    }
+
+    /// Returns the sentence about a missed deadline, with its local time.
+    pub(super) fn describe_miss(&self, deadline: i64, files: u64) -> String {
+        let time = self
+            .deadlines()
+            .map(|deadlines| deadlines.local_text(deadline))
+            .unwrap_or_default();
+        let verb = if self.on == Awaited::Download {
+            "were downloaded"
+        } else {
+            "have arrived"
+        };
+        format!("{files} of {} files {verb} by {time}", self.min_files)
+    }
+
+    /// Returns hints about settings that are valid, but probably not meant.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
+        let is_directory = |pattern: &&String| {
+            let name = pattern.rsplit('/').next().unwrap_or_default();
+            pattern.starts_with('/') && !name.contains(['.', '*', '?', '[', '{'])
+        };
+        let warning = |path: &String| {
+            let below = path.trim_end_matches('/');
+            format!(
+                "paths: {path} matches only a file of that name; write {below}/** for the files in a directory"
+            )
+        };
+        self.paths.iter().filter(is_directory).map(warning).collect()
     }
 
     pub(super) fn wanted<'a>(&'a self, root: &'a TreePath) -> WantedFiles<'a> {
@@ -79,6 +118,7 @@ impl ExpectationSettings {
             exclude: self.exclude.as_deref(),
             min_bytes: self.min_bytes,
             are_fetched: self.on == Awaited::Download,
+            ignores_uploader: self.ignore_uploader,
         }
     }
 

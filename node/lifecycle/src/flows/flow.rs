@@ -1,6 +1,7 @@
 //! A flow with one revision of its settings: what its searches and jobs share.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use filegrid_auth::resource_context;
 use filegrid_base::clock;
@@ -31,6 +32,8 @@ pub(super) struct Flow<'a> {
     pub(super) plan: FlowPlan,
     pub(super) memory: Memory,
     pub(super) locks: NameLocks,
+    /// True if a job has succeeded since the runner last looked.
+    pub(super) has_succeeded: AtomicBool,
     origin: Arc<Origin>,
 }
 
@@ -54,6 +57,7 @@ impl<'a> Flow<'a> {
             memory: Memory::open((view.as_ref(), registry), (resource, &plan), route, is_managed)?,
             plan,
             locks: NameLocks::default(),
+            has_succeeded: AtomicBool::new(false),
             origin: Arc::new(Origin {
                 actor: Actor::Flow(resource.id.to_string()),
                 ..Origin::default()
@@ -164,8 +168,14 @@ impl<'a> Flow<'a> {
     }
 
     /// Returns the record of an event. Those who see the root of the flow see it.
-    pub(super) fn event(&self, kind: ActivityKind, mut facts: Value) -> Vec<u8> {
+    pub(super) fn event(&self, kind: ActivityKind, facts: Value) -> Vec<u8> {
+        self.event_of_file(kind, facts, "")
+    }
+
+    /// Works like [`Self::event`] for a job, which the history then finds by the path of a file in the tree.
+    pub(super) fn event_of_file(&self, kind: ActivityKind, mut facts: Value, file: &str) -> Vec<u8> {
         if let Some(facts) = facts.as_object_mut() {
+            facts.insert("owner".to_owned(), self.resource.created_by.as_str().into());
             facts
                 .entry("paths")
                 .or_insert_with(|| self.plan.local_paths("/**").into());
@@ -184,6 +194,7 @@ impl<'a> Flow<'a> {
         let activity = Activity::new(kind, clock::now_ms(), client, &facts);
         Activity {
             path: &self.resource.root,
+            other_path: file,
             ..activity
         }
         .encode(&mut record);

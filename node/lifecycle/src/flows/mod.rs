@@ -53,6 +53,7 @@ use filegrid_base::metrics::FlowHealth;
 use filegrid_base::page::Page;
 use filegrid_base::stop_signal::StopSignal;
 use filegrid_common::registry::{Registry, RegistryCommand, Resource, ResourceChange, ResourceKind};
+use filegrid_jobs::JobHealth;
 use filegrid_jobs::{Job, JobKey, JobKind, Supervisor, rows};
 use filegrid_tree::{AssociationId, TreePath};
 use futures::channel::oneshot;
@@ -67,6 +68,7 @@ use self::runner::Runner;
 use self::search::Search;
 use self::status::FlowBoard;
 use crate::context::LifecycleContext;
+use crate::missing_job;
 
 pub(crate) use self::conflicts::find_conflict_at;
 pub use self::conflicts::find_flow_at;
@@ -262,6 +264,19 @@ impl JobKind for FlowKind {
         Runner::open(supervisor, job, &flow, reason).await?.run().await
     }
 
+    fn health(supervisor: &Supervisor<Self>, key: JobKey) -> Result<JobHealth, Error> {
+        let registry = supervisor.kind.context.registrar.current();
+        let (flow, _, reason) = Self::settings(&registry, key).ok_or_else(|| missing_job(key))?;
+        let plan = FlowPlan::of(&flow)?;
+        let running = || {
+            supervisor
+                .job(key)
+                .map(|job| job.status().health(&plan))
+                .unwrap_or_default()
+        };
+        Ok(reason.map_or_else(running, JobHealth::stopped))
+    }
+
     fn measure(supervisor: &Supervisor<Self>) {
         let (mut health, now_ms) = (FlowHealth::default(), clock::now_ms());
         for status in supervisor.jobs().into_iter().map(|job| job.status().status()) {
@@ -295,6 +310,10 @@ impl Flows {
 
     pub(crate) async fn run(&self, stop: StopSignal) {
         self.0.run(stop).await;
+    }
+
+    pub(crate) fn health(&self, key: JobKey) -> Result<JobHealth, Error> {
+        self.0.health(key)
     }
 
     /// Returns the state of a flow.

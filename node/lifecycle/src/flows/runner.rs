@@ -1,6 +1,7 @@
 //! A running flow: starts its searches and attempts, and serves the requests of users.
 
 use std::ops::ControlFlow;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use filegrid_base::clock;
@@ -316,6 +317,9 @@ impl<'a> Runner<'a> {
         match finished {
             Finished::Attempt(id, outcome) => {
                 self.running -= 1;
+                if self.flow.has_succeeded.swap(false, Ordering::Relaxed) {
+                    self.supervisor.note_success(self.flow.key);
+                }
                 let change = self.note_outcome(outcome?, now_ms);
                 self.release(id, change)?;
             }

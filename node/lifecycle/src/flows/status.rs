@@ -1,6 +1,7 @@
 //! A flow and its jobs as clients see them. Times are in Unix milliseconds.
 
 use filegrid_base::page::Page;
+use filegrid_jobs::{JobHealth, JobState};
 use filegrid_tree::TreePath;
 use serde::Serialize;
 
@@ -107,6 +108,56 @@ impl FlowBoard {
             } += 1;
         }
         status
+    }
+
+    /// Returns the gravest fault of the flow.
+    pub(super) fn health(&self, plan: &FlowPlan) -> JobHealth {
+        let failed = self.queue.after(0).filter(|(_, job, _)| job.failure.is_some());
+        let worst =
+            failed.min_by_key(|(_, job, _)| (job.state == FlowJobState::Waiting, job.first_failed_at));
+        let retries = "remove the cause; the flow tries again by itself";
+        let health = match (
+            &self.stopped_reason,
+            worst,
+            self.last_error.as_ref().or(self.stuck_reason.as_ref()),
+        ) {
+            (Some(reason), ..) => JobHealth::stopped(reason),
+            (_, Some((_, job, _)), _) => {
+                let (stage, reason) = job.failure.clone().unwrap_or_default();
+                let cause = format!(
+                    "cannot finish the step {stage} for {}: {reason}",
+                    plan.shown_source(&job.path)
+                );
+                let (state, remedy) = match job.state {
+                    FlowJobState::Waiting | FlowJobState::Running => (JobState::Failing, retries),
+                    FlowJobState::Failed => (
+                        JobState::Blocked,
+                        "remove the cause and retry the job, or give it up",
+                    ),
+                    FlowJobState::Uncertain => (
+                        JobState::Blocked,
+                        "ask the partner, then retry the job or give it up",
+                    ),
+                };
+                JobHealth {
+                    stage: Some(stage),
+                    ..JobHealth::fault(state, cause, remedy).since(job.first_failed_at)
+                }
+            }
+            (_, _, Some(cause)) => {
+                let health = JobHealth::fault(JobState::Failing, cause, retries);
+                JobHealth {
+                    stage: Some("fetch".to_owned()),
+                    ..health.since(self.failing_since.or(self.oldest_waiting_at))
+                }
+            }
+            _ => JobHealth::default(),
+        };
+        JobHealth {
+            oldest_waiting_at: self.oldest_waiting_at,
+            stuck_after_ms: Some(i64::from(plan.settings.alert_after_seconds) * 1000),
+            ..health
+        }
     }
 
     /// Returns the jobs after a position, in the order of their arrival.

@@ -1,9 +1,11 @@
 //! A job with its row: the commits that change it, and its events.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use filegrid_base::history::ActivityKind;
+use filegrid_base::history::Record;
 use filegrid_base::{clock, metrics};
 use filegrid_files::hide_root_in_text;
 use filegrid_jobs::rows;
@@ -208,6 +210,8 @@ impl<'a> StoredJob<'a> {
             Next::Removed if self.was_remembered && self.job.is_timeless() => Some((taken_row, None)),
             Next::Open | Next::Removed => None,
         });
+        let is_success = Record::decode(&changes.event)
+            .is_some_and(|event| event.kind == ActivityKind::FlowSucceeded as u8);
         record.activities = changes.event;
         let mut source = flow.change_source();
         source.conditions = changes.conditions;
@@ -227,6 +231,7 @@ impl<'a> StoredJob<'a> {
             )
             .await?;
         self.stored = value;
+        flow.has_succeeded.fetch_or(is_success, Ordering::Relaxed);
         Ok(())
     }
 
@@ -284,8 +289,21 @@ impl<'a> StoredJob<'a> {
     }
 
     pub(super) fn success_event(&self, source: &FileFacts, results: &ResultList) -> Vec<u8> {
+        self.event(ActivityKind::FlowSucceeded, self.facts(source, results))
+    }
+
+    /// Returns the record of an event, which belongs to the local source, or else to the first local result.
+    fn event(&self, kind: ActivityKind, facts: Value) -> Vec<u8> {
+        let plan = &self.flow.plan;
+        let result = facts.pointer("/results/0/path").and_then(Value::as_str);
+        let result = result.map(|path| plan.root.join(&TreePath::from_walk(path)));
+        let file = if plan.is_fetching() {
+            result
+        } else {
+            Some(self.source_path())
+        };
         self.flow
-            .event(ActivityKind::FlowSucceeded, self.facts(source, results))
+            .event_of_file(kind, facts, file.as_ref().map_or("", TreePath::as_str))
     }
 
     /// Returns the event of a job that is failed or uncertain; nothing for one that waits.
@@ -303,7 +321,7 @@ impl<'a> StoredJob<'a> {
         facts["step"] = step.as_str().into();
         facts["reason"] = reason.as_str().into();
         facts["message"] = message(&source.path, &self.job).into();
-        self.flow.event(kind, facts)
+        self.event(kind, facts)
     }
 
     /// Counts the stored state of a job that has not succeeded.

@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
+use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::metrics::MirrorHealth;
 use filegrid_common::registry::{Registry, Resource, ResourceKind};
 use filegrid_jobs::{Job, JobKey, JobKind, Limit, Supervisor, Turns};
+use filegrid_jobs::{JobHealth, JobState};
 use filegrid_store::Consumer;
 
 use super::mirror::Mirror;
@@ -77,6 +79,35 @@ impl JobKind for MirrorKind {
     ) -> Result<(), Error> {
         let mirror = Mirror::open(&supervisor.kind, job, started).await?;
         mirror.run(&supervisor.time_slice(job.key.association)).await
+    }
+
+    fn health(supervisor: &Supervisor<Self>, key: JobKey) -> Result<JobHealth, Error> {
+        let (status, now_ms) = (super::status_of(supervisor, key)?, clock::now_ms());
+        let blocked = |cause, remedy| JobHealth::fault(JobState::Blocked, cause, remedy);
+        let health = if let Some(reason) = status.stopped_reason {
+            JobHealth::stopped(reason)
+        } else if let Some(error) = status.last_error.filter(|_| !status.is_current) {
+            let remedy = "remove the cause; the mirror tries again by itself";
+            JobHealth::fault(JobState::Failing, error, remedy).since(status.failing_since)
+        } else if let Some(held) = status.held_deletes {
+            blocked(
+                format!("its safety stop holds back {} deletes", held.count),
+                "confirm the deletes, or restore the files",
+            )
+        } else if status.conflicts > 0 {
+            blocked(
+                format!("{} objects are in conflict with their files", status.conflicts),
+                "recover the objects, or overwrite them",
+            )
+        } else {
+            JobHealth::default()
+        };
+        let lag_ms = i64::try_from(status.lag_seconds).unwrap_or(0) * 1000;
+        Ok(JobHealth {
+            last_success_at: status.is_current.then_some(now_ms),
+            oldest_waiting_at: (lag_ms > 0).then_some(now_ms - lag_ms),
+            ..health
+        })
     }
 
     fn measure(supervisor: &Supervisor<Self>) {

@@ -41,6 +41,7 @@ use filegrid_base::error::Error;
 use filegrid_base::page::Page;
 use filegrid_base::stop_signal::StopSignal;
 use filegrid_common::registry::Resource;
+use filegrid_jobs::JobHealth;
 use filegrid_jobs::{JobKey, Supervisor};
 use filegrid_tree::AssociationId;
 use uuid::Uuid;
@@ -64,6 +65,10 @@ pub use self::status::{ConflictingObject, HeldDeletes, MirrorRequest, MirrorStat
 pub struct Mirrors(Arc<Supervisor<MirrorKind>>);
 
 impl Mirrors {
+    pub(crate) fn health(&self, key: JobKey) -> Result<JobHealth, Error> {
+        self.0.health(key)
+    }
+
     pub(crate) fn new(context: &LifecycleContext) -> Self {
         Self(context.supervise(MirrorKind::new(context)))
     }

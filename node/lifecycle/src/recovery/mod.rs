@@ -33,6 +33,7 @@ use filegrid_common::backoff::Backoff;
 use filegrid_common::calendar::rfc3339;
 use filegrid_common::registry::{Registry, RegistryCommand};
 use filegrid_jobs::{Job, JobKey, JobKind, Limit, Signal, Supervisor, Turns};
+use filegrid_jobs::{JobHealth, JobState};
 use filegrid_store::{StoreError, recovering_associations};
 use filegrid_tree::AssociationId;
 use parking_lot::Mutex;
@@ -163,6 +164,18 @@ impl JobKind for Recovery {
     type Settings = ();
     type Request = Infallible;
     type Status = Findings;
+
+    fn health(supervisor: &Supervisor<Self>, key: JobKey) -> Result<JobHealth, Error> {
+        if !supervisor.kind.recovering.lock().contains(&key.association) {
+            return Ok(JobHealth::default());
+        }
+        let cause = "the contents of some lost files are still only at their mirrors";
+        Ok(JobHealth::fault(
+            JobState::Failing,
+            cause,
+            "keep the targets of the mirrors reachable",
+        ))
+    }
 
     fn settings(_: &Registry, _: JobKey) -> Option<()> {
         Some(())

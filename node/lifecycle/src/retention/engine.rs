@@ -12,6 +12,7 @@ use filegrid_base::stop_signal::StopSignal;
 use filegrid_common::registry::{Registry, Resource, ResourceKind};
 use filegrid_jobs::rows::{encode, read};
 use filegrid_jobs::{Job, JobKey, JobKind, Limit, Signal, Supervisor, TimeSlice, Turns};
+use filegrid_jobs::{JobHealth, JobState};
 use filegrid_store::Consumer;
 use futures::StreamExt as _;
 use futures::channel::oneshot;
@@ -88,6 +89,10 @@ impl RetentionEngine {
         }
     }
 
+    pub(crate) fn health(&self, key: JobKey) -> Result<JobHealth, Error> {
+        self.supervisor.health(key)
+    }
+
     /// Runs rules until the node stops. A run in progress is then repeated after the next start.
     pub(crate) async fn run(&self, stop: StopSignal) {
         let _ = self
@@ -112,6 +117,34 @@ impl JobKind for RetentionKind {
             .resources()
             .filter(|resource| resource.kind == ResourceKind::Retention);
         rules.map(|rule| JobKey::whole(rule.association))
+    }
+
+    fn health(supervisor: &Supervisor<Self>, key: JobKey) -> Result<JobHealth, Error> {
+        let context = &supervisor.kind.context;
+        let registry = context.registrar.current();
+        let rule = registry
+            .resource(key.association, key.id)
+            .ok_or_else(|| crate::missing_job(key))?;
+        let status = super::requests::status_of(context, rule)?;
+        if let Some(reason) = status.stopped_reason {
+            return Ok(JobHealth::stopped(reason));
+        }
+        let Some(run) = status.last_run else {
+            return Ok(JobHealth::default());
+        };
+        let failed = (run.failed > 0).then(|| format!("its last run could not act on {} files", run.failed));
+        Ok(match run.error.or(failed) {
+            Some(cause) => JobHealth::fault(
+                JobState::Failing,
+                cause,
+                "remove the cause, and run the rule again",
+            )
+            .since(run.ended_at),
+            None => JobHealth {
+                last_success_at: run.ended_at,
+                ..JobHealth::default()
+            },
+        })
     }
 
     fn settings(registry: &Registry, key: JobKey) -> Option<Self::Settings> {

@@ -68,15 +68,7 @@ impl RetentionEngine {
     ///
     /// If its settings or its record cannot be read.
     pub fn status(&self, resource: &Resource) -> Result<RetentionStatus, Error> {
-        let (key, view) = (JobKey::of(resource), self.context.client.view());
-        let stopped_reason = stopped_rule(&self.context, resource);
-        let state = read::<RuleState>(view.as_ref(), &state_row(key))?.unwrap_or_default();
-        let last_run = read::<StoredRun>(view.as_ref(), &run_row(key, state.last_run))?;
-        Ok(RetentionStatus {
-            next_run_at: next_run(resource)?.filter(|_| stopped_reason.is_none()),
-            stopped_reason,
-            last_run: last_run.map(|stored| stored.run),
-        })
+        status_of(&self.context, resource)
     }
 
     /// Returns a page of the runs of a rule. `cursor` is that of the page before.
@@ -135,6 +127,21 @@ impl RetentionEngine {
             items,
         })
     }
+}
+
+pub(super) fn status_of(
+    context: &crate::LifecycleContext,
+    resource: &Resource,
+) -> Result<RetentionStatus, Error> {
+    let (key, view) = (JobKey::of(resource), context.client.view());
+    let stopped_reason = stopped_rule(context, resource);
+    let state = read::<RuleState>(view.as_ref(), &state_row(key))?.unwrap_or_default();
+    let last_run = read::<StoredRun>(view.as_ref(), &run_row(key, state.last_run))?;
+    Ok(RetentionStatus {
+        next_run_at: next_run(resource)?.filter(|_| stopped_reason.is_none()),
+        stopped_reason,
+        last_run: last_run.map(|stored| stored.run),
+    })
 }
 
 /// Returns the next time of a rule by its schedule; `None` for one that keeps files.

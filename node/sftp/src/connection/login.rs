@@ -63,7 +63,7 @@ impl Connection {
         self.refused_key = None;
         let login = &self.shared.login;
         let attempt = self.log.ssh_attempt(user, LoginMethod::Password);
-        login.note_attempt(&attempt, result.as_ref().err()).await;
+        login.note_password(&attempt, &result, None).await;
         match result {
             Ok(account) => Ok(self.accept(account, &operation)),
             Err(error) => {
@@ -152,6 +152,7 @@ impl Connection {
         user: &str,
         key: &PublicKey,
         account: Result<AccountPrincipal, &'static str>,
+        certificate: Option<&russh::keys::Certificate>,
     ) -> Auth {
         let fingerprint = fingerprint_of(key);
         let account = match account {
@@ -180,7 +181,16 @@ impl Connection {
             };
         }
         let attempt = self.log.ssh_attempt(user, LoginMethod::PublicKey(&fingerprint));
-        self.shared.login.note_attempt(&attempt, None).await;
+        let facts = certificate.map(|certificate| {
+            // A serial has 64 bits, which JSON numbers do not keep everywhere.
+            let (id, serial) = (certificate.key_id(), certificate.serial().to_string());
+            let id = id.get(..id.floor_char_boundary(256));
+            serde_json::json!({"credential": {"kind": "certificate", "id": id, "serial": serial}})
+        });
+        self.shared
+            .login
+            .note_success(&attempt, &facts.unwrap_or_default())
+            .await;
         self.accept(account, &Operation::new("login", &[]))
     }
 }

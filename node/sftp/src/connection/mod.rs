@@ -261,7 +261,7 @@ impl Handler for Connection {
         if may_work {
             return Ok(Auth::Accept);
         }
-        Ok(self.finish_key_login(user, offer.public_key, account).await)
+        Ok(self.finish_key_login(user, offer.public_key, account, None).await)
     }
 
     async fn auth_publickey(
@@ -270,7 +270,7 @@ impl Handler for Connection {
         key: VerifiedPublicKey<'_>,
     ) -> Result<Auth, ConnectionError> {
         let account = self.key(user, key.public_key, key.algorithm);
-        Ok(self.finish_key_login(user, key.public_key, account).await)
+        Ok(self.finish_key_login(user, key.public_key, account, None).await)
     }
 
     async fn auth_openssh_certificate(
@@ -286,7 +286,9 @@ impl Handler for Connection {
             .account_with_certificate(user, accepts, client)
             .map_err(|_| UNKNOWN_KEY);
         let key = PublicKey::from(certificate.public_key().clone());
-        Ok(self.finish_key_login(user, &key, account).await)
+        Ok(self
+            .finish_key_login(user, &key, account, Some(certificate))
+            .await)
     }
 
     async fn channel_open_session(

@@ -64,6 +64,19 @@ fn put_optional<const N: usize>(out: &mut Vec<u8>, field: Option<[u8; N]>) {
 }
 
 impl StoredEvent {
+    /// Returns the size of the file in the record of a change, without decoding the rest.
+    #[must_use]
+    pub fn size_in(record: &Record<'_>) -> Option<u64> {
+        let mut fields = RecordFields(record.rest);
+        let _ = (
+            fields.bytes()?,
+            fields.bytes()?,
+            fields.number()?,
+            fields.number()?,
+        );
+        fields.number()
+    }
+
     /// Returns the change with a sequence; `None` if the record is an activity, or invalid.
     #[must_use]
     pub fn of(sequence: u64, record: &Record<'_>) -> Option<Self> {

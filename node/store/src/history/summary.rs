@@ -83,6 +83,8 @@ impl<'a> Terms<'a> {
         if self.actor.replace((client.actor, client.name)) != self.actor {
             self.hashes
                 .insert(Term::Actor.of(client.search_name().as_bytes()));
+            self.hashes
+                .extend(client.owner_name().map(|name| Term::Actor.of(name.as_bytes())));
         }
         if std::mem::replace(&mut self.address, client.address) != client.address {
             self.hashes.extend(client.address.map(address_term));

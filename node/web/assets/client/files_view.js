@@ -200,7 +200,7 @@ export class FilesView {
         canDrag: can("file.rename"),
         hrefOf: ({ type, name }) =>
           type === "directory" ? addressOf(join(this.directory, name)) : addressOf(this.directory, name),
-        historyOf: can("history.read") && (({ name }) => historyAddressOf(join(this.directory, name))),
+        historyOf: can("history.read") && (({ name, type }) => historyAddressOf(join(this.directory, name), type === "file")),
         open: (entry) => (location.hash = this.grid.hooks.hrefOf(entry)),
         openMenu: (entries, place) => openMenu(place, this.#menuItems(entries)),
         selectionChanged: () => this.#showToolbar(),

@@ -3,15 +3,15 @@
 import { call, connection, logIn, logInWithKeys, resumeSession, session } from "/web/api.js";
 import { reasonOf } from "/web/errors.js";
 import { loginPage, readProviders, takeSignOnResult } from "/web/login.js";
-import { language, t } from "/web/texts.js";
+import { addTexts, language, t } from "/web/texts.js";
 
 // This restores the address, so it comes before all that reads it.
 const signOnFailure = takeSignOnResult();
 const association = new URLSearchParams(location.search).get("association");
 
 // The token is a secret, and must not stay in the history of the browser.
-const invitation = new URLSearchParams(location.hash.slice(1)).get("invitation");
-if (invitation) history.replaceState(null, "", location.pathname + location.search);
+const [invitation, setup] = ["invitation", "setup"].map((name) => new URLSearchParams(location.hash.slice(1)).get(name));
+if (invitation || setup) history.replaceState(null, "", location.pathname + location.search);
 
 /**
  * Adds the association of the address to a name that has none. A mail address has a dot after its last `@`.
@@ -21,6 +21,10 @@ function loginOf(name) {
   return association && !/@[^@.]*$/.test(name) ? `${name}@${association}` : name;
 }
 
+addTexts({
+  areKeys: ["These are API keys. Choose “Use API keys” below.", "Das sind API-Schlüssel. Wählen Sie unten die Anmeldung damit."],
+});
+
 const SECRET = { autocomplete: "current-password", isSecret: true };
 /** @type {import("/web/login.js").Method[]} */
 const METHODS = [
@@ -29,7 +33,12 @@ const METHODS = [
       { name: "username", label: "accountName", autocomplete: "username" },
       { name: "password", label: "password", ...SECRET },
     ],
-    logIn: ({ username, password, code }) => logIn(loginOf(username), password, code),
+    logIn: ({ username, password, code }) => {
+      // The first start prints such keys, and people try them here.
+      const isKey = /^AK_/.test(username) && /^sk_/.test(password);
+      const explain = (/** @type {any} */ error) => Promise.reject(isKey && error.status === 401 ? new Error(t("areKeys")) : error);
+      return logIn(loginOf(username), password, code).catch(explain);
+    },
     requestReset: (username) => call("POST", "/apiaccess/reset", { username: loginOf(username) }),
     wrongText: "wrongPassword",
     choiceText: "useAccount",
@@ -101,15 +110,39 @@ async function showUser() {
 }
 
 /**
+ * Asks for a new login above an open form, which the same person can then send.
+ * @param {string} name
+ */
+function coverWithLogin(name) {
+  if (document.querySelector(".login-cover")) return;
+  const cover = document.createElement("dialog");
+  const loggedIn = () => {
+    cover.remove();
+    if (shownId === session.me.id) connection.dispatchEvent(new Event("online"));
+    else showUser();
+  };
+  const texts = { title: t("loginTitle"), text: t("loginText"), notice: t("sessionEnded") };
+  cover.append(loginPage({ ...texts, methods: METHODS, providers, loggedIn, name }));
+  Object.assign(cover, { className: "login-cover", ariaLabel: t("logIn") });
+  // Escape must not reveal the page of a person who may have left the desk.
+  cover.addEventListener("close", () => cover.isConnected && location.reload());
+  document.body.append(cover);
+  cover.showModal();
+}
+
+/**
  * Shows the user of the cookie, or else the login page.
  * @param {boolean} isUnexpected True if the server has refused the session, and no other tab has logged out.
  */
 async function follow(isUnexpected) {
   const before = session.me;
   if (await resumeSession().catch(() => false)) {
+    document.querySelector(".login-cover")?.remove();
     if (shownId !== session.me.id) showUser();
     // Requests have failed with a cookie that was replaced meanwhile. They can be repeated.
     else if (isUnexpected) connection.dispatchEvent(new Event("online"));
+  } else if (shownId !== null && isUnexpected && document.querySelector(".form-dialog form")) {
+    coverWithLogin(before?.hasPassword ? before.login : "");
   } else if (shownId !== null) {
     (await workspace)?.closeWorkspace();
     for (const dialog of document.querySelectorAll("dialog")) dialog.close();
@@ -121,6 +154,7 @@ async function start() {
   document.documentElement.lang = language;
   try {
     if (invitation) return await (await import("./new_password.js")).showInvitation(app, invitation, showLogin);
+    if (setup) return app.replaceChildren((await import("./first_run.js")).firstRunPage(setup, showUser, showLogin));
     if (!(await resumeSession())) return showLogin({ error: signOnFailure });
   } catch (error) {
     return showLogin({ notice: reasonOf(error) });

@@ -45,6 +45,14 @@ export function titleOf({ paths }) {
 
 /**
  * @param {string} [value]
+ * @returns {import("/web/form_controls.js").Field}
+ */
+function descriptionField(value) {
+  return { name: "description", label: t("linkDescription"), value, placeholder: t("linkDescriptionPlaceholder") };
+}
+
+/**
+ * @param {string} [value]
  * @returns {Field}
  */
 function messageField(value) {
@@ -89,6 +97,7 @@ export async function askForShare(title, paths, canUpload) {
   const fields = [
     canUpload && { name: "access", label: t("shareAccess"), type: "choice", value: "read", options: accesses },
     { name: "days", label: t("shareLifetime"), type: "choice", value: 7, options: lifetimes },
+    descriptionField(),
     messageField(),
     { name: "password", label: t("password"), type: "secret", placeholder: t("optional") },
     ...limitFields({ maxBytes: UPLOAD_BYTES }).map((field) => ({ ...field, fold: t("linkLimits") })),
@@ -123,6 +132,7 @@ export function editShare(share) {
   };
   const fields = [
     { name: "expiresAt", label: t("linkLastDay"), type: "date", value: share.expiresAt, ...end },
+    descriptionField(share.description),
     messageField(share.message),
     share.hasPassword && { name: "dropsPassword", label: t("linkDropPassword"), type: "flag" },
     { name: "password", type: "secret", ...password },

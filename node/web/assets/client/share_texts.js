@@ -3,6 +3,8 @@
 import { addTexts } from "/web/texts.js";
 
 addTexts({
+  linkDescription: ["Who gets it", "Für wen"],
+  linkDescriptionPlaceholder: ["Optional; shown in the history", "Optional; steht im Verlauf"],
   sharesText: [
     "Whoever has such a link needs no account.",
     "Wer einen solchen Link hat, braucht kein Konto.",

@@ -78,6 +78,10 @@ export async function openWorkspace(loggedOut) {
   ]);
   if (shown !== opened) return;
   opened.manage = manage;
+  // A person who manages the exchange begins with its state.
+  if (!location.hash && manage && session.me.kind === "account" && can("flow.manage") && can("history.read")) {
+    history.replaceState(null, "", "#manage/overview");
+  }
   space.hidden = true;
   showNavigation();
   document.getElementById("app").replaceChildren(opened.navigation.root, element("main", { id: "main" }));
@@ -143,6 +147,7 @@ function showNavigation() {
     },
   });
   Object.assign(shown, { look, navigation });
+  shown.manage?.showFaultCounts(navigation);
   before?.root.replaceWith(navigation.root);
   if (view) navigation.mark(view.place ?? readAddress().view);
 }

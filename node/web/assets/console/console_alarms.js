@@ -1,5 +1,6 @@
 // Alarms of nodes in the language of the page.
 
+import { sentence } from "/web/job_health.js";
 import { language, t } from "/web/texts.js";
 
 /** @typedef {[tone: string, text: string, href?: string]} Warning */
@@ -31,7 +32,8 @@ const GERMAN = {
   FilegridMirrorConflicts: "Konflikte eines Spiegels warten auf eine Entscheidung",
   FilegridFlowJobsBlocked: "Aufträge eines Ablaufs sind fehlgeschlagen oder ungewiss",
   FilegridFlowStuck: "ein Ablauf kann seine Dateien nicht finden oder nicht abschließen",
-  FilegridJobsStopped: "Aufgaben sind angehalten, weil ihr Besitzer ein Recht verloren hat",
+  FilegridJobsStopped: "Aufgaben sind angehalten, etwa weil ihr Besitzer ein Recht verloren hat",
+  FilegridJobsStuck: "Aufgaben scheitern seit Langem",
   FilegridHistoryDropped: "ein Verlauf hat Ereignisse vorzeitig verworfen",
   FilegridUploadsUnconfirmed:
     "FTP-Uploads wurden nicht veröffentlicht: im Papierkorb nachsehen und PublishUnconfirmed für ihr Konto setzen",
@@ -51,4 +53,26 @@ export function alarmsOf({ isReachable, isLeaving, alarms }, nodeName) {
     severity === "warning" ? "warn" : "bad",
     `${nodeName}: ${(language.startsWith("de") && GERMAN[name]) || text}.`,
   ]);
+}
+
+/**
+ * Returns the alarms of a node with their beginning and remedy, and the customers that they concern.
+ * @param {import("./console_status.js").Status} node
+ * @param {string} nodeName
+ * @returns {import("/web/job_health.js").Trouble[]}
+ */
+export function troublesOf(node, nodeName) {
+  return alarmsOf(node, nodeName).map(([tone, text], index) => {
+    const { since, remedy, associations = [] } = node.alarms[index] ?? {};
+    const concerns = associations.length > 0 ? ` ${t("concerns", { names: associations.join(", ") })}` : "";
+    return {
+      tone,
+      state: t(tone === "bad" ? "isCritical" : "isWarning"),
+      name: nodeName,
+      cause: sentence(text.slice(nodeName.length + 2, -1)) + concerns,
+      remedy: remedy && sentence(remedy),
+      since,
+      href: `#nodes/${node.node}`,
+    };
+  });
 }

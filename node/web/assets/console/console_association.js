@@ -6,10 +6,11 @@ import { countedBytes, siteAt, tiles } from "./console_parts.js";
 import { ACCOUNTS } from "/web/accounts.js";
 import { call } from "/web/api.js";
 import { API_KEYS } from "/web/api_keys.js";
-import { meter } from "/web/dom.js";
+import { button, element, meter } from "/web/dom.js";
 import { formatNumber, formatSize } from "/web/format.js";
 import { detailView, listSection } from "/web/resource_views.js";
 import { t } from "/web/texts.js";
+import { trafficSection } from "/web/traffic_chart.js";
 import { banners } from "/web/view_parts.js";
 
 /** @typedef {import("/web/resource_types.js").Item} Item */
@@ -27,6 +28,7 @@ function siteIn(key, { name }) {
     complete: () => learnNames([{ associationKey: key }]),
     facts: () => [[t("association"), associationLink(key)]],
     connection: () => call("GET", `/admin/associations/${key}/connection`),
+    historyRoute: `/admin/history?association=${key}&`,
     historyHref: (filter) => `#history?${new URLSearchParams({ association: key, ...filter })}`,
   });
 }
@@ -58,11 +60,30 @@ export function associationSections(key, at, current) {
     warnings.show([!association.enabled && ["warn", text]]);
     figures.show(figuresOf(association));
   };
-  return [
-    warnings,
-    { root: figures.root, refresh },
-    ...LOGINS.map((resource) => listSection(resource, siteIn(key, resource), () => at.refresh())),
-  ];
+  const lists = LOGINS.map((resource) => listSection(resource, siteIn(key, resource), () => at.refresh()));
+  const source = { route: "/admin/traffic", historyHref: "#history", association: key };
+  const chart = trafficSection(t("traffic"), source, (action) => at.run(action));
+  const titles = [...LOGINS.map(({ say }) => say("title")), t("traffic")];
+  return [warnings, { root: figures.root, refresh }, tabsOf(titles, [...lists, chart], at)];
+}
+
+/**
+ * Returns a part that shows one of several, which the user chooses by its title.
+ * @param {string[]} titles
+ * @param {import("/web/resource_types.js").Part[]} parts
+ * @param {import("/web/resource_types.js").Collection} at
+ */
+function tabsOf(titles, parts, at) {
+  let shown = 0;
+  const show = (/** @type {number} */ wanted) => {
+    shown = wanted;
+    parts.forEach(({ root }, index) => (root.hidden = index !== shown));
+    tabs.forEach((tab, index) => tab.setAttribute("aria-pressed", String(index === shown)));
+  };
+  const tabs = titles.map((title, index) => button(null, title, () => at.run(() => show(index))));
+  show(0);
+  const bar = element("div", { class: "tabs", role: "group", "aria-label": t("sectionsOf") }, tabs);
+  return { root: element("div", { class: "sections" }, bar, parts.map(({ root }) => root)), refresh: () => parts[shown].refresh?.() };
 }
 
 /**

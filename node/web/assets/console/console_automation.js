@@ -3,7 +3,6 @@
 import { ASSOCIATION_COLUMN, associationLink, associationName, learnNames } from "./console_names.js";
 import { siteAt } from "./console_parts.js";
 import { readPages } from "/web/api.js";
-import { Collection } from "/web/collection.js";
 import { EXPECTATIONS } from "/web/expectations.js";
 import { FLOWS } from "/web/flows.js";
 import { MIRRORS } from "/web/mirrors.js";
@@ -11,7 +10,6 @@ import { RETENTION } from "/web/retention.js";
 import { t } from "/web/texts.js";
 import { WEBHOOKS } from "/web/webhooks.js";
 
-/** @typedef {import("/web/resource_types.js").Item} Item */
 /** @typedef {import("/web/resource_types.js").Resource} Resource */
 
 export const AUTOMATION = [FLOWS, EXPECTATIONS, WEBHOOKS, MIRRORS, RETENTION];
@@ -26,14 +24,4 @@ export function overviewSite({ name }) {
     facts: ({ associationKey }) => [[t("association"), associationLink(associationKey)]],
     textsOf: ({ associationKey }) => [associationName(associationKey)],
   });
-}
-
-/**
- * Returns the number of items that fail or have stopped.
- * @param {Resource} resource
- * @param {Item[]} items
- */
-export function countFailing(resource, items) {
-  const at = new Collection(resource, overviewSite(resource));
-  return items.filter((item) => at.stateOf(item).tone === "bad").length;
 }

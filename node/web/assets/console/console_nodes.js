@@ -5,11 +5,11 @@ import { backLink, consoleForm, consoleView, ifOperator, tiles } from "./console
 import { nodeLink, nodeName, readStatus } from "./console_status.js";
 import { trafficChart } from "./console_traffic.js";
 import { call, readPages } from "/web/api.js";
-import { button, meter } from "/web/dom.js";
+import { button, element, meter } from "/web/dom.js";
 import { formatFullTime, formatNumber, formatSize } from "/web/format.js";
 import { Table, badge, timeOf, twoLines } from "/web/table.js";
 import { t } from "/web/texts.js";
-import { banners, code, confirm, facts, section } from "/web/view_parts.js";
+import { banners, box, code, confirm, facts, section } from "/web/view_parts.js";
 
 /**
  * @typedef {import("./console_status.js").Status} Status
@@ -19,6 +19,8 @@ import { banners, code, confirm, facts, section } from "/web/view_parts.js";
  * @typedef {Status & Partial<Member>} ClusterNode
  */
 
+/** A forecast beyond this says nothing. */
+const FORECAST_MAX_DAYS = 365;
 const DAY_MS = 86_400_000;
 /** Beyond this, a year says more than a number of days. */
 const COUNTED_DAYS_MAX_COUNT = 730;
@@ -65,6 +67,8 @@ function freeSpaceOf(node) {
 /** @param {number} expiresAt */
 function validityOf(expiresAt) {
   const days = Math.floor((expiresAt - Date.now()) / DAY_MS);
+  // Only the certificate that a node generates for itself lasts for a thousand years.
+  if (days > 365_000) return t("selfSigned");
   if (days > COUNTED_DAYS_MAX_COUNT) return t("untilYear", { year: String(new Date(expiresAt).getFullYear()) });
   return days < 0 ? badge("bad", t("expired")) : t("daysLeft", { count: days });
 }
@@ -255,4 +259,39 @@ export function nodeView(opener, id) {
   /** @type {ReturnType<typeof consoleView>} */
   const view = consoleView({ opener: [opener, back], title: t("node"), tools, parts });
   return view;
+}
+
+/**
+ * Returns a box with a card for each machine: its node, its member, its disk and its catch-ups.
+ * @returns {{root: HTMLElement, show: (nodes: ClusterNode[], members: import("./console_status.js").Voter[]) => void}}
+ */
+export function machineCards() {
+  const cards = box("div", "tiles machines", (lines) =>
+    element("div", { class: "tile" }, lines.filter(Boolean).map((/** @type {any} */ line) => element("div", {}, line))),
+  );
+  const hostOf = (address = "") => address.replace(/:\d+$/, "");
+  /** @type {(nodes: ClusterNode[], members: import("./console_status.js").Voter[]) => void} */
+  const show = (nodes, members) => {
+    const alone = new Set(members);
+    const ofNodes = nodes.map((node) => {
+      const member = [...alone].find(({ address }) => nodes.length === 1 && members.length === 1 || hostOf(address) === hostOf(node.relay));
+      if (member) alone.delete(member);
+      const days = node.fullInDays ?? Infinity;
+      return [
+        nodeLink(node.node),
+        stateOf(node),
+        node.freeBytes !== undefined && freeSpaceOf(node),
+        days <= FORECAST_MAX_DAYS && t("fullInDays", { count: days }),
+        member && t(member.isReachable ? "memberRuns" : "memberIsSilent"),
+        ...(node.replicas ?? []).map(({ progress }) => progress),
+      ];
+    });
+    const ofMembers = [...alone].map(({ id, address, isReachable }) => [
+      t("memberOf", { id: String(id) }),
+      isReachable ? badge("good", t("inService")) : badge("bad", t("noReply")),
+      address,
+    ]);
+    cards.show([...ofNodes, ...ofMembers]);
+  };
+  return { root: cards.root, show };
 }

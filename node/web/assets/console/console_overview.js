@@ -1,32 +1,34 @@
-// View of the cluster at a glance: what needs attention, figures, nodes, traffic, and the latest failures.
+// View of the cluster at a glance: its verdict, what needs attention, today's load, machines, and the latest failures.
 
 import { failuresTable } from "./console_activity.js";
-import { alarmsOf } from "./console_alarms.js";
-import { AUTOMATION, countFailing } from "./console_automation.js";
-import { rememberNames, withNames } from "./console_names.js";
-import { catchUpsOf, nodesTable, withMembers } from "./console_nodes.js";
+import { troublesOf } from "./console_alarms.js";
+import { associationLink, associationName, learnNames, rememberNames, withNames } from "./console_names.js";
+import { catchUpsOf, machineCards, withMembers } from "./console_nodes.js";
 import { consoleView, countedBytes, explain, tiles } from "./console_parts.js";
-import { nodeName, readStatus } from "./console_status.js";
-import { trafficChart } from "./console_traffic.js";
-import { readPages } from "/web/api.js";
+import { nodeName, readCluster } from "./console_status.js";
+import { call, readPages } from "/web/api.js";
 import { element } from "/web/dom.js";
 import { formatNumber, formatSize } from "/web/format.js";
+import { troubleList, troubleOf } from "/web/job_health.js";
+import { Table } from "/web/table.js";
 import { t } from "/web/texts.js";
+import { dayStart, todayTiles, trafficSection } from "/web/traffic_chart.js";
 import { banners, section } from "/web/view_parts.js";
 
 /**
  * @typedef {import("./console_alarms.js").Warning} Warning
- * @typedef {import("./console_nodes.js").ClusterNode} ClusterNode
- * @typedef {{items: any[], cursor?: string | null}} Page
+ * @typedef {import("/web/job_health.js").Trouble} Trouble
+ * @typedef {{items: any[], cursor?: string | null, unavailableNodes?: string[]}} Page
  */
 
-const HOUR_MS = 3_600_000;
 const LATEST_COUNT = 5;
 /** The figures count at most this many pages of each list, and end with "+" if there are more. */
 const PAGES_MAX_COUNT = 10;
 /** Part of a quota from which it needs attention. */
 const NEARLY_FULL = 0.9;
-const LISTS = ["associations", "sessions", "failures", "lost", ...AUTOMATION.map(({ name }) => name)];
+const LISTS = ["associations", "sessions", "failures", "lost", "jobs"];
+/** Alarms that only count what the list of jobs names. */
+const JOB_ALARMS = /^Filegrid(Jobs|Flow|MirrorDeletes|MirrorConflicts)/;
 
 /** @param {{usage: any, maxBytes: number | null, maxFiles: number | null}} association */
 function isNearlyFull({ usage, maxBytes, maxFiles }) {
@@ -36,14 +38,13 @@ function isNearlyFull({ usage, maxBytes, maxFiles }) {
 }
 
 /** @param {Record<string, Page>} lists */
-function figuresOf({ associations, sessions, failures }) {
-  if (!associations || !sessions || !failures) return [];
+function figuresOf({ associations, sessions }) {
+  if (!associations || !sessions) return [];
   const more = (/** @type {Page} */ page) => (page.cursor ? "+" : "");
   const sum = (/** @type {(usage: any) => number} */ valueOf) =>
     associations.items.reduce((all, { usage }) => all + (usage ? valueOf(usage) : 0), 0);
   const isPartial = associations.cursor || associations.items.some(({ usage }) => !usage);
   const transfers = sessions.items.filter((session) => session.operation).length;
-  const recent = failures.items.filter(({ failedAt }) => failedAt > Date.now() - HOUR_MS).length;
   return [
     {
       label: t("associations"),
@@ -63,7 +64,6 @@ function figuresOf({ associations, sessions, failures }) {
       note: t("transferCount", { count: transfers }),
       href: "#sessions",
     },
-    { label: t("failures"), value: formatNumber(recent), note: t("inLastHour"), href: "#failures" },
   ];
 }
 
@@ -72,61 +72,105 @@ function figuresOf({ associations, sessions, failures }) {
  * @param {Record<string, Page>} lists
  * @returns {Warning[]}
  */
-function troublesOf(lists) {
+function warningsOf(lists) {
   const itemsOf = (/** @type {string} */ name) => lists[name]?.items ?? [];
   /** @type {(count: number, tone: string, text: string, href?: string) => Warning[]} */
   const warn = (count, tone, text, href) => (count > 0 ? [[tone, t(text, { count }), href]] : []);
   return [
     ...warn(itemsOf("lost").length, "bad", "entriesLost"),
     ...warn(itemsOf("associations").filter(isNearlyFull).length, "warn", "quotasNearlyFull", "#associations"),
-    ...AUTOMATION.flatMap((resource) => {
-      const { name } = resource;
-      return warn(countFailing(resource, itemsOf(name)), "warn", `${name}Fail`, `#${name}`);
-    }),
   ];
 }
 
 /**
- * @param {ClusterNode} node
- * @returns {Warning[]}
+ * Returns the sentence about the safety of the files.
+ * @param {import("./console_status.js").Cluster} cluster
+ * @returns {Warning}
  */
-function namedAlarmsOf(node) {
-  return alarmsOf(node, nodeName(node.node)).map(([tone, text]) => [tone, text, `#nodes/${node.node}`]);
+function verdictOf({ verdict: { copies, spareMachines }, items }) {
+  if (copies === 0) return ["bad", t("verdictLost")];
+  const spare = spareMachines > 0 ? t("verdictSpare", { count: spareMachines }) : t("verdictNoSpare");
+  const wanted = Math.max(1, ...items.map((node) => node.copies?.wanted ?? 1));
+  const tone = spareMachines > 0 ? "good" : "idle";
+  return [copies < wanted ? "warn" : tone, `${t("verdictCopies", { count: copies })}; ${spare}`];
+}
+
+/**
+ * Returns a job that does not work, under the name of its customer. The console has no pages for their targets.
+ * @param {Record<string, any>} job
+ * @returns {Trouble}
+ */
+function jobTroubleOf(job) {
+  const { name, href, ...trouble } = troubleOf(job, "#");
+  const own = `#associations/${job.associationKey}`;
+  return { ...trouble, name: `${associationName(job.associationKey)}: ${name}`, href: job.kind === "target" ? own : href };
+}
+
+/** Returns the table of the customers with the most files today, and the function that gives it their sums. */
+function busiestTable() {
+  /** @type {Record<string, any>[]} */
+  let items = [];
+  const filesOf = (/** @type {Record<string, number>} */ row) => row.uploads + row.downloads + row.jobs;
+  /** @type {import("/web/resource_types.js").Column[]} */
+  const columns = [
+    { label: t("association"), kind: "wide", show: ({ associationKey }) => associationLink(associationKey) },
+    { label: t("filesMoved"), kind: "number", show: (row) => formatNumber(filesOf(row)) },
+    { label: t("bytesMoved"), kind: "number", show: (row) => formatSize(row.uploadedBytes + row.downloadedBytes) },
+  ];
+  const read = () => withNames({ items });
+  const keyOf = (/** @type {any} */ row) => row.associationKey;
+  const table = new Table({ label: t("busiest"), columns, read, emptyText: t("noneBusy"), keyOf });
+  const show = (/** @type {typeof items} */ rows) => {
+    items = rows.toSorted((one, other) => filesOf(other) - filesOf(one)).slice(0, LATEST_COUNT);
+    return table.refresh();
+  };
+  return { root: table.root, show };
 }
 
 /** @param {HTMLElement} opener */
 export function overviewView(opener) {
-  const [figures, warnings, traffic] = [tiles(), banners(), trafficChart()];
-  /** @type {ClusterNode[]} */
-  let nodes = [];
+  const [figures, today, warnings, troubles] = [tiles(), tiles(), banners(), troubleList()];
+  const [machines, busiest] = [machineCards(), busiestTable()];
   /** @type {Record<string, Page>} */
   let lists = {};
-  const table = nodesTable(
-    () => nodes,
-    (action) => view.run(action),
-  );
   const latest = failuresTable(() => withNames({ items: lists.failures?.items.slice(0, LATEST_COUNT) ?? [] }));
-  /** Each check is null until its first result, so that "all is well" needs the results of both. */
-  const found = /** @type {Record<"nodes" | "lists", Warning[] | null>} */ ({ nodes: null, lists: null });
+  const [needs, machinesSection] = [section(t("needsYou"), troubles), section(t("machines"), machines)];
+  needs.root.hidden = machinesSection.root.hidden = true;
+  /** @type {Warning | undefined} */
+  let verdict;
+  /**
+   * Each check is missing until its first result, so that "all is well" needs the results of both.
+   * @type {Record<string, {warnings: Warning[], troubles: Trouble[]}>}
+   */
+  const found = {};
   const showWarnings = () => {
-    const all = [...(found.nodes ?? []), ...(found.lists ?? [])];
-    all.sort(([one], [other]) => Number(other === "bad") - Number(one === "bad"));
-    warnings.show(all.length === 0 && found.nodes && found.lists ? [["good", t("allIsWell")]] : all);
+    const checks = Object.values(found);
+    const [all, faults] = [checks.flatMap((check) => check.warnings), checks.flatMap((check) => check.troubles)];
+    const isWell = checks.length === 2 && all.length + faults.length === 0;
+    warnings.show([verdict, isWell && ["good", t("allIsWell")], ...all]);
+    troubles.show(faults.sort((one, other) => Number(other.tone === "bad") - Number(one.tone === "bad")));
+    needs.root.hidden = faults.length === 0;
   };
+
   const checkNodes = async () => {
     try {
-      nodes = await withMembers(await readStatus());
-      const troubles = [...nodes.flatMap(namedAlarmsOf), ...nodes.flatMap(catchUpsOf)];
-      found.nodes = nodes.length > 0 ? troubles : [["warn", t("noNodes")]];
+      const cluster = await readCluster();
+      const nodes = await withMembers(cluster.items);
+      const alarmsOf = (/** @type {(typeof nodes)[number]} */ node) =>
+        troublesOf({ ...node, alarms: node.alarms.filter(({ name }) => !JOB_ALARMS.test(name)) }, nodeName(node.node));
+      verdict = verdictOf(cluster);
+      const warned = nodes.length > 0 ? nodes.flatMap(catchUpsOf) : [/** @type {Warning} */ (["warn", t("noNodes")])];
+      found.nodes = { warnings: warned, troubles: nodes.flatMap(alarmsOf) };
+      machines.show(nodes, cluster.members);
     } catch (error) {
-      nodes = [];
-      found.nodes = [["bad", t("stateIsUnknown", { reason: explain(error) })]];
+      verdict = undefined;
+      found.nodes = { warnings: [["bad", t("stateIsUnknown", { reason: explain(error) })]], troubles: [] };
+      machines.show([], []);
     }
+    machinesSection.root.hidden = machines.root.hidden;
     showWarnings();
-    for (const part of nodeSections) part.root.hidden = nodes.length === 0;
-    traffic.show(nodes);
-    await table.refresh();
   };
+
   const checkLists = async () => {
     /** @type {Record<string, Page>} */
     const pages = {};
@@ -135,19 +179,31 @@ export function overviewView(opener) {
     };
     const failure = (await Promise.allSettled(LISTS.map(read))).find((result) => result.status === "rejected");
     lists = pages;
-    found.lists = troublesOf(lists);
-    if (failure) found.lists.push(["warn", t("listsAreMissing", { reason: explain(failure.reason) })]);
-    showWarnings();
     rememberNames(lists.associations?.items ?? []);
+    const jobs = lists.jobs?.items ?? [];
+    await learnNames(jobs);
+    found.lists = { warnings: warningsOf(lists), troubles: jobs.map(jobTroubleOf) };
+    if (failure) found.lists.warnings.push(["warn", t("listsAreMissing", { reason: explain(failure.reason) })]);
+    showWarnings();
     figures.show(figuresOf(lists));
     if (lists.failures) await latest.refresh();
   };
-  const nodeSections = [section(t("nodes"), { root: table.root }), section(t("traffic"), traffic)];
+
+  const readToday = async () => {
+    const { items } = await call("GET", `/admin/traffic?by=association&since=${dayStart()}`);
+    today.show(todayTiles(items, "#history"));
+    await busiest.show(items);
+  };
+
   const all = element("a", { class: "link", href: "#failures" }, t("showAll"));
   const parts = [
     { root: warnings.root, refresh: checkNodes },
+    { root: needs.root },
+    { root: today.root, refresh: readToday },
+    { root: machinesSection.root },
+    trafficSection(t("traffic"), { route: "/admin/traffic", historyHref: "#history" }, (action) => view.run(action)),
     { root: figures.root, refresh: checkLists },
-    ...nodeSections,
+    section(t("busiest"), { root: busiest.root }),
     section(t("latestFailures"), { root: latest.root }, all),
   ];
   /** @type {ReturnType<typeof consoleView>} */

@@ -8,7 +8,8 @@ import { icon } from "/web/icons.js";
 import { common } from "/web/resource_words.js";
 import { LiveView, badge } from "/web/table.js";
 import { t } from "/web/texts.js";
-import { box } from "/web/view_parts.js";
+
+export { tiles } from "/web/view_parts.js";
 
 /** @typedef {import("/web/resource_types.js").Item} Item */
 /** @typedef {import("/web/resource_types.js").Site} Site */
@@ -54,13 +55,6 @@ export function consoleView(options) {
 /** @type {typeof showForm} */
 export function consoleForm(title, options) {
   return showForm(title, { ...options, explain });
-}
-
-/** Returns a part of a view with large figures: `{label, value, note, href}`. Those that are false are left out. */
-export function tiles() {
-  return box("div", "tiles", ({ label, value, note, href }) =>
-    element(href ? "a" : "div", { class: "tile", href }, label, element("strong", {}, value), note),
-  );
 }
 
 /** @param {Item} item */

@@ -8,12 +8,16 @@ import { visibleName } from "/web/format.js";
  * @typedef {{at: number, receivedBytes: number, sentBytes: number}} Sample Traffic of one minute.
  * @typedef {{name: string, expiresAt: number}} Certificate
  * @typedef {{group: string, role: string, progress: string | null}} Replica
+ * @typedef {{name: string, severity: string, text: string, since?: number | null, remedy?: string,
+ *   associations?: string[]}} Alarm
+ * @typedef {{id: number, address: string, isReachable: boolean}} Voter Member of the metadata cluster.
+ * @typedef {{items: Status[], members: Voter[], verdict: {copies: number, spareMachines: number}}} Cluster
  *
  * @typedef {object} Status The optional fields are missing if the node does not reply.
  * @property {string} node
  * @property {string} name
  * @property {boolean} isReachable
- * @property {{name: string, severity: string, text: string}[]} alarms
+ * @property {Alarm[]} alarms
  * @property {boolean} [isLeaving]
  * @property {string} [zone]
  * @property {Replica[]} [replicas]
@@ -23,6 +27,7 @@ import { visibleName } from "/web/format.js";
  * @property {number} [freeBytes]
  * @property {number} [totalBytes]
  * @property {number} [lowWaterBytes]
+ * @property {number | null} [fullInDays]
  * @property {Certificate[]} [certificates]
  * @property {{wanted: number, inSync: number} | null} [copies]
  * @property {Sample[]} [traffic]
@@ -36,14 +41,20 @@ const names = new Map();
 
 /** @returns {Promise<Status[]>} */
 export async function readStatus() {
-  /** @type {{items: Status[]}} */
-  const { items } = await call("GET", "/admin/status", undefined, AbortSignal.timeout(TIMEOUT_MS));
+  return (await readCluster()).items;
+}
+
+/** @returns {Promise<Cluster>} */
+export async function readCluster() {
+  /** @type {Cluster} */
+  const cluster = await call("GET", "/admin/status", undefined, AbortSignal.timeout(TIMEOUT_MS));
+  const { items } = cluster;
   for (const { node, name, hostName } of items) {
     const isAmbiguous = items.some((other) => other.node !== node && other.hostName === hostName);
     if (name) names.set(node, name);
     else if (hostName) names.set(node, isAmbiguous ? `${hostName} (${node.slice(0, 6)})` : hostName);
   }
-  return items;
+  return cluster;
 }
 
 /** Requests the names of the nodes unless they are known. After a failure, views show the IDs. */

@@ -40,6 +40,31 @@ addTexts({
 
   // Overview
   overview: ["Overview", "Übersicht"],
+  needsYou: ["Needs you", "Braucht Sie"],
+  isCritical: ["Critical", "Kritisch"],
+  isWarning: ["Warning", "Warnung"],
+  concerns: ["This concerns {names}.", "Das betrifft {names}."],
+  verdictCopies: [
+    "Every file has {count} copy|Every file has {count} copies",
+    "Jede Datei hat {count} Kopie|Jede Datei hat {count} Kopien",
+  ],
+  verdictSpare: [
+    "{count} machine may fail.|{count} machines may fail.",
+    "{count} Rechner darf ausfallen.|{count} Rechner dürfen ausfallen.",
+  ],
+  verdictNoSpare: ["no machine may fail.", "kein Rechner darf ausfallen."],
+  verdictLost: ["Some files are not available.", "Manche Dateien sind nicht erreichbar."],
+  machines: ["Machines", "Rechner"],
+  memberOf: ["Member {id}", "Mitglied {id}"],
+  memberRuns: ["Its member runs.", "Sein Mitglied läuft."],
+  memberIsSilent: ["Its member does not reply.", "Sein Mitglied antwortet nicht."],
+  fullInDays: ["Full in {count} day|Full in {count} days", "Voll in {count} Tag|Voll in {count} Tagen"],
+  busiest: ["Busiest customers today", "Aktivste Kunden heute"],
+  filesMoved: ["Files", "Dateien"],
+  bytesMoved: ["Bytes", "Bytes"],
+  noneBusy: ["Nobody has transferred a file today.", "Heute hat noch niemand eine Datei übertragen."],
+  selfSigned: ["Self-signed", "Selbstsigniert"],
+  sectionsOf: ["Contents", "Inhalt"],
   allIsWell: ["Nothing needs your attention.", "Nichts braucht Ihre Aufmerksamkeit."],
   entriesLost: [
     "Nodes have lost files. “filegridctl lost” lists them.",
@@ -49,26 +74,6 @@ addTexts({
     "{count} association is near its quota.|{count} associations are near their quotas.",
     "{count} Kunde hat sein Kontingent fast erreicht.|{count} Kunden haben ihr Kontingent fast erreicht.",
   ],
-  webhooksFail: [
-    "{count} webhook fails.|{count} webhooks fail.",
-    "{count} Webhook ist gestört.|{count} Webhooks sind gestört.",
-  ],
-  mirrorsFail: [
-    "{count} mirror fails.|{count} mirrors fail.",
-    "{count} Spiegel ist gestört.|{count} Spiegel sind gestört.",
-  ],
-  retentionFail: [
-    "{count} retention rule fails.|{count} retention rules fail.",
-    "{count} Aufbewahrungsregel ist gestört.|{count} Aufbewahrungsregeln sind gestört.",
-  ],
-  flowsFail: [
-    "{count} flow fails.|{count} flows fail.",
-    "{count} Ablauf ist gestört.|{count} Abläufe sind gestört.",
-  ],
-  expectationsFail: [
-    "{count} expectation is not met.|{count} expectations are not met.",
-    "{count} Erwartung ist nicht erfüllt.|{count} Erwartungen sind nicht erfüllt.",
-  ],
   stored: ["Stored", "Gespeichert"],
   accountCount: ["{count} account|{count} accounts", "{count} Konto|{count} Konten"],
   entryCount: [
@@ -76,7 +81,6 @@ addTexts({
     "{count} Datei oder Ordner|{count} Dateien und Ordner",
   ],
   transferCount: ["{count} transferring", "{count} mit Übertragung"],
-  inLastHour: ["in the last hour", "in der letzten Stunde"],
   latestFailures: ["Latest failures", "Letzte Fehler"],
   nodes: ["Nodes", "Knoten"],
   node: ["Node", "Knoten"],

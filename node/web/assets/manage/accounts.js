@@ -4,8 +4,10 @@ import { meter } from "/web/dom.js";
 import { generatePassword } from "/web/form_controls.js";
 import { FieldError, showValues } from "/web/form_dialog.js";
 import { formatSize, formatTime, visibleName } from "/web/format.js";
-import { twoLines } from "/web/table.js";
+import { timeOf, twoLines } from "/web/table.js";
 import { showToast } from "/web/toasts.js";
+import { activitySections } from "./account_activity.js";
+import { folderParts } from "./folder_control.js";
 import { appPasswordsSection, invite, inviteAction } from "./account_logins.js";
 import { roleOf, roleSetting, withRole } from "./account_roles.js";
 import { DESCRIPTION, LIMITS, expiryStateOf } from "./common_settings.js";
@@ -236,7 +238,9 @@ export const ACCOUNTS = {
       label: say("chroot"),
       kind: "wide",
       show: (account) => twoLines(account.chroot, rightsOf(account)),
+      sort: "chroot",
     },
+    { label: say("lastLogin"), show: ({ lastLoginAt }) => timeOf(lastLoginAt), sort: "lastLoginAt" },
     { label: say("stored"), show: usageOf },
   ],
   settings: ({ site }, account) => [
@@ -249,7 +253,7 @@ export const ACCOUNTS = {
       isNarrow: true,
       follow: account ? undefined : (values) => roleOf(values).accessRights,
     },
-    { name: "chroot", isRequired: true, fault: "pathFault", follow: account ? undefined : ownFolder },
+    { name: "chroot", isRequired: true, fault: "pathFault", follow: account ? undefined : ownFolder, ...folderParts(site) },
     {
       name: "password",
       type: "secret",
@@ -330,7 +334,10 @@ export const ACCOUNTS = {
       canReset && { icon: "key", label: say("resetTotp"), run: () => resetTotp(account, at) },
     ];
   },
-  sections: (id, at) => (at.site.canGrant?.("ftpaccount.get") ? [appPasswordsSection(id, at)] : []),
+  sections: (id, at, current) => [
+    ...activitySections(at.site, current),
+    ...(at.site.canGrant?.("ftpaccount.get") ? [appPasswordsSection(id, at)] : []),
+  ],
   staysInList: true,
   created: async (account, at, { password, awaitInvitation }) => {
     if (awaitInvitation) await at.run(() => invite(account, at));

@@ -22,31 +22,23 @@ const DESCRIPTIONS = {
 };
 
 /** @type {Record<string, string>} */
-const RELATED_SCOPES = { targets: "target.manage", keys: "key.manage" };
+const RELATED_SCOPES = { targets: "target.manage", keys: "key.manage", flows: "flow.manage", expectations: "expectation.manage" };
 
 /**
- * Returns the accounts on the first pages of the usage. The list of accounts itself has no pages.
  * @param {number} pageCount
- * @returns {Promise<{items: Item[], cursor?: string | null}>}
+ * @param {Record<string, string>} search
  */
-async function listAccounts(pageCount) {
-  /** @type {[Item[], {items: Item[], cursor?: string | null}]} */
-  const [all, page] = await Promise.all([call("GET", "/ftpaccounts"), readPages("/ftpaccounts/usage", pageCount)]);
-  const usages = new Map(page.items.map((usage) => [usage.id, usage]));
-  const items = all.filter(({ id }) => usages.has(id)).map((one) => ({ ...one, usage: usages.get(one.id) }));
-  return { items, cursor: page.cursor };
+function listAccounts(pageCount, search = {}) {
+  const query = new URLSearchParams(Object.entries(search).filter(([, value]) => value));
+  return readPages(`/ftpaccounts/search${query.size > 0 ? `?${query}` : ""}`, pageCount);
 }
 
 /** @param {string} id */
 async function getAccount(id) {
-  const isWanted = (/** @type {Item} */ one) => String(one.id) === String(id);
-  if (can("ftpaccount.get")) {
-    const account = await call("GET", `/ftpaccounts/id/${id}`);
-    return { ...account, usage: (await readPages("/ftpaccounts/usage", Infinity)).items.find(isWanted) };
-  }
-  const account = (await listAccounts(Infinity)).items.find(isWanted);
-  if (!account) throw Object.assign(new Error(`no account ${id}`), { status: 404 });
-  return account;
+  const detailed = can("ftpaccount.get") && call("GET", `/ftpaccounts/id/${id}`);
+  const [{ items }, details] = await Promise.all([listAccounts(1, { id }), detailed]);
+  if (items.length === 0) throw Object.assign(new Error(`no account ${id}`), { status: 404 });
+  return { ...items[0], ...details };
 }
 
 /**
@@ -55,6 +47,7 @@ async function getAccount(id) {
  */
 const ACCOUNT_SITE = {
   itemsRoute: "/ftpaccounts/id",
+  isSearched: true,
   allows: (verb) => can(`ftpaccount.${verb}`),
   requests: {
     list: listAccounts,
@@ -75,6 +68,8 @@ function siteOf(name) {
     route: `/${name}`,
     href: `#manage/${name}`,
     canGrant: can,
+    historyRoute: can("history.read") ? "/history?" : undefined,
+    listsFiles: can("file.list"),
     related: async (other) => (can(RELATED_SCOPES[other]) ? (await readPages(`/${other}`, Infinity)).items : undefined),
     historyHref: (filter) => can("history.read") && `#manage/history?${new URLSearchParams(filter)}`,
     ...(name === "accounts" && ACCOUNT_SITE),
@@ -88,14 +83,15 @@ function siteOf(name) {
  */
 export async function loadPage(name) {
   const site = siteOf(name);
+  if (name === "overview") return (await import("./overview.js")).overviewView;
   if (name === "history") {
     const { historyView } = await import("./history_view.js");
-    return (opener, _, query) => historyView(opener, { route: site.route, href: `#manage/${name}` }, query);
+    return (opener, _, query) => historyView(opener, { route: site.route, href: `#manage/${name}`, pagesHref: "#manage/" }, query);
   }
   if (name === "brands") {
     const { brandView } = await import("./brand_view.js");
     return (opener) => brandView(opener, site);
   }
   const resource = await DESCRIPTIONS[name]();
-  return (opener, id) => (id ? detailView(opener, resource, site, id) : listView(opener, resource, site));
+  return (opener, id, query) => (id ? detailView(opener, resource, site, id) : listView(opener, resource, site, query));
 }

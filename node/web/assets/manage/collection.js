@@ -5,6 +5,7 @@ import { FieldError, showForm } from "/web/form_dialog.js";
 import { visibleName } from "/web/format.js";
 import { showToast } from "/web/toasts.js";
 import { confirmWithDependents } from "./dependents.js";
+import { hasFault } from "./job_health.js";
 import { explainFault, placeFault } from "./resource_faults.js";
 import { bodyOf, fieldOf } from "./resource_settings.js";
 import { common } from "./resource_words.js";
@@ -65,9 +66,12 @@ export class Collection {
     await Promise.all((this.resource.uses ?? []).map(read));
   }
 
-  /** @param {number} pageCount */
-  async list(pageCount) {
-    const [page] = await Promise.all([this.requests.list(pageCount), this.#readRelated()]);
+  /**
+   * @param {number} pageCount
+   * @param {Values} [search]
+   */
+  async list(pageCount, search) {
+    const [page] = await Promise.all([this.requests.list(pageCount, search), this.#readRelated()]);
     await this.site.complete?.(page.items);
     return page;
   }
@@ -87,7 +91,13 @@ export class Collection {
     const reason = item.disabledReason ?? (item.enabled && item.status?.stoppedReason);
     if (reason) return { tone: "bad", text: common("stopped"), reason };
     if (item.enabled === false) return { tone: "idle", text: common("disabled") };
-    return this.resource.stateOf?.(item) ?? { tone: "good", text: common("active") };
+    const [health, own] = [item.status?.health, this.resource.stateOf?.(item)];
+    // The words of a resource are more exact, but only the server knows all faults.
+    if (hasFault(health) && (!own || own.tone === "good" || own.tone === "idle")) {
+      return { tone: "bad", text: common(health.state === "stopped" ? "stopped" : "failing"), reason: health.cause };
+    }
+    // Green means that it works, which only a success shows.
+    return own ?? { tone: health && !health.lastSuccessAt ? "idle" : "good", text: common("active") };
   }
 
   /** @param {Item} [item] */
@@ -124,11 +134,15 @@ export class Collection {
   /**
    * Shows the form of an item, or of a new one. Returns what was sent and the response, or undefined.
    * @param {Item} [item]
+   * @param {Values} [proposed]
    * @returns {Promise<{body: Values, response: any} | undefined>}
    */
-  #showForm(item) {
-    const { say, prepare } = this.resource;
-    const settings = this.settingsOf(item);
+  #showForm(item, proposed = {}) {
+    const { say, prepare, submit, hasWideForm } = this.resource;
+    const settings = this.settingsOf(item).map((one) => (one.name in proposed ? { ...one, initial: proposed[one.name] } : one));
+    const memo = {};
+    /** @param {Values} body */
+    const send = (body) => (item ? this.requests.change(item.id, body) : this.requests.create(body));
     /** @type {(values: Values, changed: Values) => Promise<unknown>} */
     const save = async (values, changed) => {
       const plain = bodyOf(settings, values, changed, item);
@@ -136,7 +150,7 @@ export class Collection {
       const isWanted = await this.#accepts({ ...item, ...body }, common("save"), item);
       if (!isWanted) throw new FieldError("", common("notSaved"));
       try {
-        return { body, response: await (item ? this.requests.change(item.id, body) : this.requests.create(body)) };
+        return { body, response: await (submit ? submit(body, item, this, memo) : send(body)) };
       } catch (error) {
         const shown = settings.filter(({ name }) => name in values);
         throw placeFault(error, this.resource, shown);
@@ -146,14 +160,18 @@ export class Collection {
       fields: settings.map((setting) => fieldOf(setting, say, item)),
       action: common(item ? "save" : "create"),
       explain: this.explain,
+      isWide: hasWideForm,
       save,
     });
   }
 
-  /** Lets the user create an item, and returns it. */
-  async add() {
+  /**
+   * Lets the user create an item, and returns it.
+   * @param {Values} [proposed] First values of some settings.
+   */
+  async add(proposed) {
     await this.#readRelated();
-    const saved = await this.#showForm();
+    const saved = await this.#showForm(undefined, proposed);
     if (!saved) return undefined;
     this.refresh();
     await this.resource.created?.(saved.response, this, saved.body);

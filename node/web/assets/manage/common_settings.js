@@ -8,10 +8,28 @@ import { common } from "./resource_words.js";
 
 /** @type {Setting} */
 export const DESCRIPTION = { name: "description", keepsEmpty: true };
+/**
+ * The server takes one pattern, in which a comma outside braces is a part of a name. People mean a list.
+ * @type {Setting}
+ */
+export const MATCH = {
+  name: "match",
+  fault: "patternFault",
+  toApi: (text) => (/,/.test(text) && !/[{\\[]/.test(text) ? `{${text.split(/\s*,\s*/).filter(Boolean)}}` : text),
+};
+/** Patterns that the server leaves out unless a list replaces them. */
+const TEMPORARY_NAMES = "*.filepart *.part *.partial *.tmp *.crdownload .in.* ~* ._* .DS_Store".split(" ");
 /** @type {Setting} */
-export const MATCH = { name: "match", fault: "patternFault" };
-/** @type {Setting} */
-export const EXCLUDE = { name: "exclude", type: "list", fault: "patternFault", fold: "more" };
+export const EXCLUDE = {
+  name: "exclude",
+  type: "list",
+  fault: "patternFault",
+  fold: "more",
+  initial: TEMPORARY_NAMES,
+  usual: TEMPORARY_NAMES,
+  toForm: ({ exclude }) => exclude ?? TEMPORARY_NAMES,
+  toApi: (patterns) => (patterns.join("\n") === TEMPORARY_NAMES.join("\n") ? null : patterns),
+};
 
 const EXPIRY_WARNING_MS = 14 * 86_400_000;
 const SPEED = { type: "size", unit: "MB", suffix: "/s" };

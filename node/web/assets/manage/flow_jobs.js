@@ -1,19 +1,20 @@
 // Jobs of a flow, and the decisions about those that have failed or are uncertain.
 
-import { call } from "/web/api.js";
+import { call, readPages } from "/web/api.js";
+import { button } from "/web/dom.js";
 import { formatSize, formatTime, visibleName } from "/web/format.js";
-import { badge, timeOf, twoLines } from "/web/table.js";
+import { Table, badge, timeOf, twoLines } from "/web/table.js";
 import { wordsOf } from "./resource_words.js";
-import { confirm, rowsSection } from "./view_parts.js";
+import { confirm, rowsSection, section } from "./view_parts.js";
 
 /** @typedef {import("./resource_types.js").Item} Item */
 
 const say = wordsOf("jobs", {
   jobs: ["Open jobs", "Offene Aufträge"],
-  empty: [
-    "No file is waiting. Finished jobs are in the history.",
-    "Keine Datei wartet. Erledigte Aufträge stehen im Verlauf.",
-  ],
+  empty: ["No file is waiting.", "Keine Datei wartet."],
+  finished: ["Finished jobs", "Erledigte Aufträge"],
+  noneFinished: ["No job has finished yet.", "Noch ist kein Auftrag erledigt."],
+  retryAll: ["Retry all", "Alle wiederholen"],
   waiting: ["Waiting", "Wartet"],
   running: ["Running", "Läuft"],
   failed: ["Failed", "Gescheitert"],
@@ -79,5 +80,30 @@ export function jobsSection(id, at) {
   ];
   const states = Object.keys(TONES).map((state) => [state, say(state)]);
   const nameOf = (/** @type {Item} */ job) => job.path;
-  return rowsSection(at, route, { label: say("jobs"), emptyText: say("empty"), columns, nameOf, actions }, states);
+  const part = rowsSection(at, route, { label: say("jobs"), emptyText: say("empty"), columns, nameOf, actions }, states);
+  // An uncertain job needs a decision of its own.
+  const retryAll = async () => {
+    const { items } = await readPages(`${route}?state=failed`, Infinity);
+    for (const job of items) await call("POST", `${route}/${job.id}/retry`);
+    await call("POST", `${at.routeOf(id)}/run`);
+  };
+  part.root.firstChild.append(button("restore", say("retryAll"), () => at.run(retryAll), { class: "button small" }));
+  return part;
+}
+
+/**
+ * Returns the section with the latest jobs that a flow has finished.
+ * @param {string} id
+ * @param {string} historyRoute
+ */
+export function finishedSection(id, historyRoute) {
+  const route = historyRoute + new URLSearchParams({ actor: id, types: "flow.succeeded", limit: "10" });
+  /** @type {import("./resource_types.js").Column[]} */
+  const columns = [
+    { label: say("file"), kind: "wide", show: ({ data }) => twoLines(data.source.path, formatSize(data.source.size)) },
+    { label: say("result"), kind: "wide", show: ({ data }) => twoLines(data.results[0]?.path ?? "–") },
+    { label: say("time"), show: ({ time }) => timeOf(Date.parse(time)) },
+  ];
+  const read = async () => ({ items: (await call("GET", route)).items });
+  return section(say("finished"), new Table({ label: say("finished"), columns, read, emptyText: say("noneFinished") }));
 }

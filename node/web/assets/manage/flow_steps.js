@@ -62,7 +62,7 @@ function settingsOf(at, step) {
     const [key, none] = kind === "unzip" ? ["passwords", "noPasswords"] : ["keys", "noKeys"];
     const hint = options.length === 0 ? say(none) : undefined;
     const setting = { name: `${kind}Keys`, apiName: "keys", key, type: "flags", toForm: () => present };
-    return only(kind, { ...setting, options, hint });
+    return only(kind, { ...setting, options, hint, isRequired: kind !== "unzip" });
   });
   const signers = keysFor("sign", [step?.signer]);
   const requiredSigner = {
@@ -95,9 +95,14 @@ function settingsOf(at, step) {
   ];
 }
 
+/** @param {string} kind */
+export function stepName(kind) {
+  return say.has(`kind_${kind}`) ? say(`kind_${kind}`) : kind;
+}
+
 /** @param {Item[]} steps */
 export function stepsText(steps) {
-  return steps.map(({ kind }) => (say.has(`kind_${kind}`) ? say(`kind_${kind}`) : kind)).join(" → ");
+  return steps.map(({ kind }) => stepName(kind)).join(" → ");
 }
 
 /** @param {Collection} at */

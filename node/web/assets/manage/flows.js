@@ -1,15 +1,19 @@
 // Description of flows.
 
 import { call } from "/web/api.js";
+import { element } from "/web/dom.js";
 import { FieldError, showValues } from "/web/form_dialog.js";
-import { formatSize } from "/web/format.js";
+import { formatSize, visibleName } from "/web/format.js";
 import { timeOf, twoLines } from "/web/table.js";
 import { showToast } from "/web/toasts.js";
 import { DESCRIPTION, EXCLUDE, MATCH, relatedName, relatedOptions, timeZoneSetting } from "./common_settings.js";
-import { jobsSection } from "./flow_jobs.js";
-import { stepsControl, stepsText } from "./flow_steps.js";
+import { finishedSection, jobsSection } from "./flow_jobs.js";
+import { NEW_SERVER, submitFlow } from "./flow_saving.js";
+import { stepName, stepsControl, stepsText } from "./flow_steps.js";
+import { folderParts } from "./folder_control.js";
 import { wordsOf } from "./resource_words.js";
 import { scheduleControl, scheduleText } from "./schedules.js";
+import { trafficSection } from "./traffic_chart.js";
 import { confirm, showRows } from "./view_parts.js";
 
 /** @typedef {import("./resource_types.js").Collection} Collection */
@@ -32,6 +36,24 @@ const say = wordsOf("flows", {
   "from.path": ["From folder", "Aus Ordner"],
   "to.target": ["Destination", "Ziel"],
   "to.path": ["To folder", "In Ordner"],
+  purpose: ["What it does", "Aufgabe"],
+  purpose_route: ["Route: between folders of this server", "Weiterleiten: zwischen Ordnern dieses Servers"],
+  purpose_send: ["Send: to the server of a partner", "Senden: zum Server eines Partners"],
+  purpose_fetch: ["Fetch: from the server of a partner", "Abholen: vom Server eines Partners"],
+  newServer: ["A new server…", "Ein neuer Server …"],
+  "server.kind": ["Protocol", "Protokoll"],
+  "server.kind_sftp": ["SFTP", "SFTP"],
+  "server.kind_ftp": ["FTP with TLS", "FTP mit TLS"],
+  "server.host": ["Host", "Host"],
+  "server.hostPlaceholder": ["sftp.example.com, or with :2222", "sftp.example.com, oder mit :2222"],
+  "server.username": ["Login", "Anmeldename"],
+  "server.password": ["Password", "Passwort"],
+  partnerKey: ["Encrypt for the partner's OpenPGP key", "Für den OpenPGP-Schlüssel des Partners verschlüsseln"],
+  partnerKeyPlaceholder: ["Optional", "Optional"],
+  stages: ["Way of a file", "Weg einer Datei"],
+  stageFor: ["{step} for {names}", "{step} für {names}"],
+  stageFails: ["fails", "scheitert"],
+  jobsPerDay: ["Jobs", "Aufträge"],
   here: ["This server", "Dieser Server"],
   twoTargets: ["One of the two sides must be this server.", "Eine der beiden Seiten muss dieser Server sein."],
   feedsItself: [
@@ -117,37 +139,99 @@ const showSecret = (secret) => showValues(say("secret"), say("secretText"), [[sa
  */
 function placeSettings(at, side, flow) {
   const targets = relatedOptions(at, "targets", () => true, [flow?.from.target, flow?.to.target]);
-  const options = [["", say("here")], ...targets];
+  const mayAdd = !flow && Boolean(at.related.targets);
+  const options = [["", say("here")], ...targets, ...(mayAdd ? [[NEW_SERVER, say("newServer")]] : [])];
+  const isRemote = (/** @type {Item} */ { purpose }) => purpose === (side === "to" ? "send" : "fetch");
+  const follow = mayAdd ? (/** @type {Item} */ values) => (isRemote(values) ? NEW_SERVER : "") : undefined;
+  const shared = { isNarrow: true, isFormOnly: true };
   return [
-    targets.length > 0 && { name: `${side}.target`, type: "choice", options, isNarrow: true },
-    { name: `${side}.path`, isRequired: true, isNarrow: true, fault: "pathFault" },
+    options.length > 1 && { name: `${side}.target`, type: "choice", options, follow, ...shared },
+    { name: `${side}.path`, isRequired: true, fault: "pathFault", ...shared, ...folderParts(at.site, `${side}.target`) },
   ];
+}
+
+/**
+ * Returns the settings with which a new flow gets its server and key.
+ * @param {Collection} at
+ * @returns {(Setting | false)[]}
+ */
+function partnerSettings(at) {
+  const isShown = (/** @type {Item} */ values) => [values["from.target"], values["to.target"]].includes(NEW_SERVER);
+  const server = { isShown, isNarrow: true };
+  return [
+    { name: "server.host", isRequired: true, ...server },
+    { name: "server.kind", choices: ["sftp", "ftp"], initial: "sftp", ...server },
+    { name: "server.username", isRequired: true, ...server },
+    { name: "server.password", type: "password", isRequired: true, ...server },
+    Boolean(at.related.keys) && { name: "partnerKey", type: "file", isShown: (values) => values["to.target"] },
+  ];
+}
+
+/**
+ * Returns the way of a file as one line, in which the failing stage is red.
+ * @param {Item} flow
+ * @param {Collection} at
+ */
+function picture({ from, to, steps, status }, at) {
+  const stepText = (/** @type {Item} */ { kind, keys = [] }) => {
+    const names = keys.map((/** @type {string} */ key) => relatedName(at, "keys", key)).join(", ");
+    return kind === "encrypt" ? say("stageFor", { step: stepName(kind), names }) : stepName(kind);
+  };
+  const stages = [placeText(from, at), ...steps.map(stepText), placeText(to, at)];
+  const stage = status?.health?.stage;
+  const step = steps.findIndex((/** @type {Item} */ { kind }) => kind === stage);
+  let failing = step >= 0 ? step + 1 : stages.length - 1;
+  if (!stage || stage === "fetch") failing = stage ? 0 : -1;
+  const items = stages.map((text, index) => {
+    const note = index === failing && element("span", { class: "unseen" }, ` ${say("stageFails")}`);
+    return element("li", { class: note ? "failing" : null }, element("span", {}, visibleName(text), note));
+  });
+  return element("ol", { class: "stages", "aria-label": say("stages") }, items);
+}
+
+/**
+ * Returns the sections with the jobs of a flow: the open ones, their numbers by day, and the finished ones.
+ * @param {string} id
+ * @param {Collection} at
+ */
+function sections(id, at) {
+  const { isOperator, historyRoute } = at.site;
+  if (isOperator) return [];
+  if (!historyRoute) return [jobsSection(id, at)];
+  const source = { route: "/traffic", historyHref: "#manage/history", flow: id };
+  const chart = trafficSection(say("jobsPerDay"), source, (action) => at.run(action));
+  // The administrator of one directory has no sums.
+  const hide = (/** @type {any} */ error) => (error.status === 403 ? (chart.root.hidden = true) : Promise.reject(error));
+  const refresh = () => chart.root.hidden || Promise.resolve(chart.refresh?.()).catch(hide);
+  return [jobsSection(id, at), { root: chart.root, refresh }, finishedSection(id, historyRoute)];
 }
 
 /** @type {import("./resource_types.js").Resource["settings"]} */
 function settings(at, flow) {
   const more = { fold: "more", isNarrow: true };
   return [
+    !flow && at.related.targets && { name: "purpose", choices: ["route", "send", "fetch"], initial: "route" },
     { ...DESCRIPTION, isFormOnly: true },
     ...placeSettings(at, "from", flow),
     ...placeSettings(at, "to", flow),
+    ...(flow || !at.related.targets ? [] : partnerSettings(at)),
     { ...MATCH, isNarrow: true },
     { name: "after", choices: ["keep", "move", "delete"], initial: "keep", isNarrow: true },
     { name: "donePath", isRequired: true, fault: "pathFault", isShown: ({ after }) => after === "move" },
     { name: "schedule", control: scheduleControl, show: scheduleText },
     { ...timeZoneSetting(flow), isShown: ({ schedule, name }) => schedule || name?.includes("{time") },
-    { name: "steps", control: stepsControl(at), fold: "steps", show: stepsText },
-    { name: "name", fold: "more", placeholder: "{dir}/{name}" },
-    { name: "ifExists", choices: ["fail", "rename", "replace"], initial: "fail", ...more },
+    { name: "steps", control: stepsControl(at), fold: "steps", isFormOnly: true },
+    { name: "name", fold: "more", placeholder: "{dir}/{name}", usual: "{dir}/{name}" },
+    { name: "ifExists", choices: ["fail", "rename", "replace"], initial: "fail", usual: "fail", ...more },
     { name: "failedPath", fault: "pathFault", ...more },
     { name: "from.marker", placeholder: ".done", ...more },
     { name: "to.marker", placeholder: ".done", ...more },
-    { name: "settleSeconds", type: "number", min: 0, placeholder: "60", ...more },
-    { name: "alertAfterSeconds", type: "number", min: 0, placeholder: "900", ...more },
-    { name: "startWith", choices: ["undelivered", "new", "all"], initial: "undelivered", fold: "more" },
+    { name: "settleSeconds", type: "number", min: 0, placeholder: "60", usual: 60, ...more },
+    { name: "alertAfterSeconds", type: "number", min: 0, placeholder: "900", usual: 900, ...more },
+    { name: "startWith", choices: ["undelivered", "new", "all"], initial: "undelivered", usual: "undelivered", fold: "more" },
     EXCLUDE,
     { name: "ordered", type: "flag", fold: "more" },
-    { name: "temporaryName", type: "flag", initial: true, fold: "more", isShown: (values) => values["to.target"] },
+    { name: "temporaryName", type: "flag", initial: true, usual: true, fold: "more", isShown: (values) => values["to.target"] },
   ];
 }
 
@@ -182,7 +266,7 @@ export const FLOWS = {
     if (!status) return { tone: "idle", text: say("unknown") };
     const [count, open] = [status.failed + status.uncertain, status.waiting + status.running];
     if (count > 0) return { tone: "bad", text: say("needsDecision"), reason: say("undecided", { count }) };
-    const reason = status.lastError ?? status.stuckReason;
+    const reason = status.health?.cause ?? status.lastError ?? status.stuckReason;
     if (reason) return { tone: "bad", text: say("failing"), reason };
     return open > 0 ? { tone: "good", text: say("busy", { count: open }) } : undefined;
   },
@@ -194,6 +278,9 @@ export const FLOWS = {
     },
   ],
   settings,
+  submit: submitFlow,
+  hasWideForm: true,
+  picture,
   prepare: (body, values) => {
     if (values["from.target"] && values["to.target"]) throw new FieldError("to.target", say("twoTargets"));
     if (values["from.target"] && !values.schedule) throw new FieldError("schedule", say("needsSchedule"));
@@ -213,7 +300,7 @@ export const FLOWS = {
   ],
   actions: (flow, at) => {
     const run = () => call("POST", `${at.routeOf(flow.id)}/run`).then(() => showToast(say("started")));
-    const history = at.site.historyHref?.({ kind: "flows" });
+    const history = at.site.historyHref?.({ flow: flow.id });
     return [
       { icon: "eye", label: say("preview"), isMain: true, run: () => preview(flow, at) },
       flow.enabled && { icon: "resume", label: say("runNow"), isMain: true, run },
@@ -221,6 +308,6 @@ export const FLOWS = {
       hasCall(flow) && { icon: "key", label: say("rotate"), run: () => rotate(flow, at) },
     ];
   },
-  sections: (id, at) => (at.site.isOperator ? [] : [jobsSection(id, at)]),
+  sections,
   created: (flow) => hasCall(flow) && showSecret(flow.secret),
 };

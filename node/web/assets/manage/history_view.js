@@ -8,7 +8,7 @@ import { LiveView, Table, badge, timeOf, twoLines } from "/web/table.js";
 import { EVENT_TYPES, eventName, eventTone } from "./event_words.js";
 import { explainFault } from "./resource_faults.js";
 import { wordsOf } from "./resource_words.js";
-import { banners } from "./view_parts.js";
+import { banners, saveResponse } from "./view_parts.js";
 
 /** @typedef {import("./resource_types.js").Item} Item */
 /** @typedef {Record<string, string>} Filter */
@@ -17,6 +17,7 @@ import { banners } from "./view_parts.js";
  * @typedef {object} HistorySite
  * @property {string} route
  * @property {string} href
+ * @property {string} [pagesHref] Beginning of the addresses of flows and other objects.
  * @property {import("./resource_types.js").Column[]} [columns] Further ones, at the end.
  * @property {Promise<string[][]>} [associations] Choices of a further filter, each `[key, name]`.
  * @property {(error: any) => string} [explain]
@@ -41,6 +42,18 @@ const say = wordsOf("history", {
   since: ["From", "Von"],
   until: ["To", "Bis"],
   ofLink: ["Only the events of one shared link are shown.", "Sie sehen nur die Ereignisse eines geteilten Links."],
+  ofFlow: ["Only the events of one flow are shown.", "Sie sehen nur die Ereignisse eines Ablaufs."],
+  ofFile: [
+    "This is the timeline of {file}, with its other names, copies and deliveries.",
+    "Dies ist der Weg von {file}, mit anderen Namen, Kopien und Zustellungen.",
+  ],
+  ofPeriod: ["Only events from {from} to {to} are shown.", "Sie sehen nur Ereignisse von {from} bis {to}."],
+  showAll: ["Show all", "Alle zeigen"],
+  onBehalfOf: ["for {name}", "für {name}"],
+  credential_appPassword: ["app password", "App-Passwort"],
+  credential_code: ["with a code", "mit Code"],
+  credential_recoveryCode: ["with a recovery code", "mit Wiederherstellungscode"],
+  credential_certificate: ["certificate", "Zertifikat"],
   nodeIsAway: [
     "A node does not reply. Its events are missing here.",
     "Ein Knoten antwortet nicht. Seine Ereignisse fehlen hier.",
@@ -71,21 +84,21 @@ const say = wordsOf("history", {
 });
 
 const FILTER_DELAY_MS = 300;
-const FILTER_NAMES = ["path", "account", "share", "kind", "since", "until", "association"];
+const FILTER_NAMES = ["path", "file", "account", "share", "flow", "period", "kind", "since", "until", "association"];
 
 /** @type {Record<string, RegExp>} */
 const KINDS = {
   uploads: /^file\.(created|replaced)/,
   downloads: /^file\.downloaded/,
-  removals: /^(file|directory)\.(moved|deleted)/,
-  failures: /failed|denied|uncertain|stopped|missed/,
+  removals: /^(file|directory)\.(moved|deleted|copied|purged)/,
+  failures: /failed|denied|uncertain|stopped|stuck|missed/,
   logins: /^login/,
-  flows: /^(flow|expectation)/,
+  flows: /^(flow|expectation|job)/,
   settings: /^object/,
 };
 
 /**
- * Returns the patterns for a path and all below it, or for a part of a name, in which only `*` is special.
+ * Returns the patterns for a path and all below it, or for a part of a name with `*`.
  * @param {string} text
  */
 function patternsOf(text) {
@@ -105,15 +118,19 @@ function startOf(day, laterDays) {
 }
 
 /** @param {Filter} filter */
-function queryOf({ path, account, share, kind, since, until, association }) {
+function queryOf({ path, file, account, share, flow, period, kind, since, until, association }) {
+  const [start, end] = /^\d+-\d+$/.test(period) && !since && !until ? period.split("-") : [];
+  // The server finds a plain part of a name in any case.
+  const isName = !path.startsWith("/") && !path.includes("*");
   const types = Object.hasOwn(KINDS, kind) ? EVENT_TYPES.filter((type) => KINDS[kind].test(type)) : [];
   const pairs = [
-    ...(path ? patternsOf(path) : []).map((pattern) => ["paths", pattern]),
+    ...(isName ? [["name", path]] : patternsOf(path).map((pattern) => ["paths", pattern])),
+    ["file", file],
     ["types", types.join(",")],
-    ["actor", account || share],
+    ["actor", account || share || flow],
     ["association", association],
-    ["since", Math.max(0, startOf(since, 0))],
-    ["until", Math.max(1, startOf(until, 1))],
+    ["since", start ?? Math.max(0, startOf(since, 0))],
+    ["until", end ?? Math.max(1, startOf(until, 1))],
   ];
   return new URLSearchParams(pairs.filter(([, value]) => value).map((pair) => pair.map(String)));
 }
@@ -141,6 +158,8 @@ function subjectOf({ type, data }) {
   const details = [
     data.complete === false ? say("partial", { size: formatSize(data.bytes) }) : size > 0 && formatSize(size),
     data.from && say("movedFrom", { path: data.from }),
+    data.to && `→ ${data.to}`,
+    data.credential && [say(`credential_${data.credential.kind}`), data.credential.name ?? data.credential.id].join(" "),
     data.results?.length > 0 && `→ ${data.results[0].path}${data.resultCount > 1 ? " …" : ""}`,
     data.message ?? data.reason,
     data.count > 1 && say("attemptCount", { count: data.count }),
@@ -148,26 +167,42 @@ function subjectOf({ type, data }) {
   return [data.path ?? data.source?.path ?? data.name ?? data.description ?? "", details];
 }
 
-/** @param {Item} event */
-function actorOf({ data: { actor, protocol, clientAddress } }) {
-  const name = say.has(`actor_${actor?.kind}`) ? say(`actor_${actor.kind}`) : actor?.name;
-  return twoLines(name ?? "–", clientAddress && [protocol, clientAddress].filter(Boolean).join(", "));
+/**
+ * Returns the name of an event's actor, which leads to its page or to its other events.
+ * @param {Item} event
+ * @param {HistorySite} site
+ */
+function actorOf({ data: { actor, protocol, clientAddress } }, { href, pagesHref }) {
+  const { kind, name, description, onBehalfOf } = actor ?? {};
+  const title = say.has(`actor_${kind}`) ? say(`actor_${kind}`) : "";
+  const text = description ? [title, description].filter(Boolean).join(": ") : title || name || "–";
+  /** @type {Record<string, string>} */
+  const pages = { flow: "flows", retention: "retention", user: "users" };
+  const own = `${href}?${new URLSearchParams({ [kind === "link" ? "share" : "account"]: name })}`;
+  const address = pagesHref && pages[kind] ? `${pagesHref}${pages[kind]}/${encodeURIComponent(name)}` : own;
+  const details = [onBehalfOf && say("onBehalfOf", onBehalfOf), clientAddress && protocol, clientAddress];
+  return twoLines(name ? element("a", { href: address }, visibleName(text)) : text, details.filter(Boolean).join(", "));
 }
 
-/** @type {import("./resource_types.js").Column[]} */
-const COLUMNS = [
-  { label: say("event"), show: ({ type }) => badge(eventTone(type), eventName(type)) },
-  {
-    label: say("subject"),
-    kind: "wide",
-    show: (event) => {
-      const [subject, details] = subjectOf(event);
-      return twoLines(subject || "–", details.filter(Boolean).join(", "));
-    },
-  },
-  { label: say("actor"), kind: "wide", show: actorOf },
-  { label: say("time"), show: ({ time }) => timeOf(Date.parse(time)) },
-];
+/**
+ * @param {HistorySite} site
+ * @returns {import("./resource_types.js").Column[]}
+ */
+export function columnsOf(site) {
+  const subjectCell = (/** @type {Item} */ event) => {
+    const [subject, details] = subjectOf(event);
+    const association = site.associations && event.source.split("/").at(-1);
+    const href = `${site.href}?${new URLSearchParams({ file: subject, ...(association && { association }) })}`;
+    const shown = event.type.startsWith("file.") ? element("a", { href }, visibleName(subject)) : subject || "–";
+    return twoLines(shown, details.filter(Boolean).join(", "));
+  };
+  return [
+    { label: say("event"), show: ({ type }) => badge(eventTone(type), eventName(type)) },
+    { label: say("subject"), kind: "wide", show: subjectCell },
+    { label: say("actor"), kind: "wide", show: (event) => actorOf(event, site) },
+    { label: say("time"), show: ({ time }) => timeOf(Date.parse(time)) },
+  ];
+}
 
 /**
  * Returns the fields of the filter, which change `filter` in place.
@@ -185,7 +220,7 @@ function filterFields(filter, associations, changed) {
   };
   const settings = [
     { name: "path", placeholder: say("pathPlaceholder") },
-    ...(filter.share ? [] : [{ name: "account", placeholder: say("all") }]),
+    ...(filter.share || filter.flow ? [] : [{ name: "account", placeholder: say("all") }]),
     ...(associations ? [{ name: "association", type: "choice", options: [all, ...associations] }] : []),
     { name: "kind", type: "choice", options: [all, ...kinds] },
     { name: "since", control },
@@ -202,10 +237,7 @@ function filterFields(filter, associations, changed) {
 
 /** @param {string} route */
 async function download(route) {
-  const response = await request("GET", route, { headers: { Accept: "text/csv" } });
-  const href = URL.createObjectURL(await response.blob());
-  element("a", { href, download: "history.csv" }).click();
-  setTimeout(() => URL.revokeObjectURL(href), 60_000);
+  await saveResponse(await request("GET", route, { headers: { Accept: "text/csv" } }), "history.csv");
 }
 
 /**
@@ -221,12 +253,22 @@ export function historyView(opener, site, parameters) {
   const read = async (/** @type {number} */ pageCount) => {
     /** @type {Item} */
     const page = await readPages(route(), pageCount);
-    notes.show([filter.share && ["idle", say("ofLink")], page.unavailableNodes?.length && ["warn", say("nodeIsAway")]]);
+    const [from, to] = filter.period.split("-").map((time) => formatTime(Number(time) || 0));
+    const limits = [
+      filter.share && say("ofLink"),
+      filter.flow && say("ofFlow"),
+      filter.file && say("ofFile", filter),
+      to && !filter.since && !filter.until && say("ofPeriod", { from, to }),
+    ];
+    notes.show([
+      ...limits.map((text) => text && ["idle", `${text} ${say("showAll")} →`, site.href]),
+      page.unavailableNodes?.length && ["warn", say("nodeIsAway")],
+    ]);
     // The server ends a page after some seconds, also if it has found nothing yet.
     Object.assign(table, { emptyText: say(page.cursor ? "emptySoFar" : "empty") });
     return page;
   };
-  const columns = [...COLUMNS, ...(site.columns ?? [])];
+  const columns = [...columnsOf(site), ...(site.columns ?? [])];
   const table = new Table({ label: say("title"), columns, read, emptyText: "" });
   const search = element("div", { class: "history-filter", role: "search" });
   /** @type {ReturnType<typeof setTimeout>} */

@@ -1,14 +1,22 @@
 // Pages of an association's administrator in the web client. Each loads when it is opened.
 
-import { can } from "/web/api.js";
+import { call, can } from "/web/api.js";
 import { element } from "/web/dom.js";
 import { addTexts, t } from "/web/texts.js";
 import { iconOf, titleOf } from "./resource_titles.js";
 
-addTexts({ automate: ["Automate", "Automatisieren"] });
+addTexts({
+  automate: ["Automate", "Automatisieren"],
+  faultCount: ["{count} needs you|{count} need you", "{count} braucht Sie|{count} brauchen Sie"],
+});
+
+const COUNTS_REFRESH_MS = 20_000;
+
+const canOneOf = (/** @type {string} */ scopes) => scopes.split("|").some(can);
 
 /** Name of each page, the scopes that it needs, and the text above it in the navigation. */
 const PAGES = [
+  ["overview", "flow.manage|expectation.manage|webhook.manage|mirror.manage|history.read", "manage"],
   ["accounts", "ftpaccount.list", "manage"],
   ["history", "history.read", "manage"],
   ["users", "user.manage", "manage"],
@@ -21,7 +29,7 @@ const PAGES = [
   ["retention", "retention.manage", "automate"],
   ["targets", "target.manage", "automate"],
   ["keys", "key.manage", "automate"],
-].map(([name, scopes, group]) => ({ name, group, isAllowed: () => scopes.split(" ").every(can) }));
+].map(([name, scopes, group]) => ({ name, group, isAllowed: () => scopes.split(" ").every(canOneOf) }));
 
 /** Returns the places of the navigation for which the user has the scopes. */
 export function places() {
@@ -32,6 +40,31 @@ export function places() {
     label: titleOf(name),
     group: t(group),
   }));
+}
+
+/**
+ * Shows the number of the jobs with a fault beside their places, for as long as the navigation is in the page.
+ * @param {{root: HTMLElement, links: HTMLElement[]}} navigation
+ */
+export function showFaultCounts({ root, links }) {
+  if (!PAGES.some(({ group, isAllowed }) => group === "automate" && isAllowed())) return;
+  const refresh = async () => {
+    if (!root.isConnected) return;
+    setTimeout(quietly, COUNTS_REFRESH_MS);
+    if (document.hidden) return;
+    const [{ items }, { hasFault, pageOf }] = await Promise.all([call("GET", "/jobs"), import("./job_health.js")]);
+    const pages = items.filter((/** @type {any} */ job) => hasFault(job.health)).map(pageOf);
+    for (const link of links) {
+      const count = pages.filter((/** @type {string} */ page) => link.dataset.view === `manage/${page}`).length;
+      for (const [name, value] of [["data-count", String(count)], ["aria-description", t("faultCount", { count })]]) {
+        if (count > 0) link.setAttribute(name, value);
+        else link.removeAttribute(name);
+      }
+    }
+  };
+  // The views report a server that does not reply.
+  const quietly = () => refresh().catch(() => {});
+  setTimeout(quietly);
 }
 
 /**

@@ -5,6 +5,7 @@ import { formatDuration, formatNumber, formatSize } from "/web/format.js";
 import { Table, timeOf, twoLines } from "/web/table.js";
 import { showToast } from "/web/toasts.js";
 import { EXCLUDE, MATCH, relatedName, storageSetting } from "./common_settings.js";
+import { folderParts } from "./folder_control.js";
 import { wordsOf } from "./resource_words.js";
 import { confirm, rowsSection, section } from "./view_parts.js";
 
@@ -139,7 +140,7 @@ export const MIRRORS = {
   },
   columns: () => [{ label: say("copied"), show: copiedOf }],
   settings: (at, mirror) => [
-    { name: "path", initial: "/", isRequired: true, isNarrow: true, isFormOnly: true, fault: "pathFault" },
+    { name: "path", initial: "/", isRequired: true, isNarrow: true, isFormOnly: true, fault: "pathFault", ...folderParts(at.site) },
     { ...storageSetting(at, mirror), isNarrow: true },
     { name: "prefix" },
     { name: "mode", choices: ["copy", "mirror"], initial: "copy" },

@@ -84,7 +84,7 @@ export const PGP_KEYS = {
     },
     {
       name: "armored",
-      type: "lines",
+      type: "file",
       isRequired: true,
       isSecret: true,
       isShown: ({ generate }) => !generate && !isPassword(key),

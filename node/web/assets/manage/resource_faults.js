@@ -70,5 +70,6 @@ export function placeFault(error, resource, settings) {
   else if (error.code === "out-of-range" && setting.type === "number") {
     text = common("rangeFault", { min: setting.min ?? 1, max: error.limit });
   }
-  return new FieldError(setting.name, text);
+  const [, row] = /^steps\[(\d+)\]/.exec(error.field) ?? [];
+  return new FieldError(setting.name, row ? common("inStep", { count: Number(row) + 1, text }) : text);
 }

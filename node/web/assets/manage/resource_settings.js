@@ -98,6 +98,7 @@ function textOf({ type, value, options, suffix = "" }) {
 export function factsOf(settings, say, item) {
   return applying(settings, item).flatMap((setting) => {
     const field = fieldOf(setting, say, item);
+    if ("usual" in setting && JSON.stringify(field.value) === JSON.stringify(setting.usual)) return [];
     if (setting.isFormOnly || isEmpty(field.value) || field.value === false) return [];
     return [[field.label, setting.show ? setting.show(field.value, item) : textOf(field)]];
   });

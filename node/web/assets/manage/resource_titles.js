@@ -4,6 +4,7 @@ import { addIcons } from "/web/icons.js";
 import { addTexts, t } from "/web/texts.js";
 
 addIcons({
+  dashboard: "M4 4h7v9H4zM14 4h6v5h-6zM14 12h6v8h-6zM4 16h7v4H4z",
   flow: "M4 4h6v6H4zM14 14h6v6h-6zM10 7h4a3 3 0 0 1 3 3v4M7 10v4a3 3 0 0 0 3 3h1",
   alarm: "M6 16v-5a6 6 0 0 1 12 0v5l1.5 2h-15zM10.5 21h3",
   cloud: "M7 18.5a4 4 0 0 1-.6-7.95 5.75 5.75 0 0 1 11.2-.5 4.25 4.25 0 0 1-.6 8.45z",
@@ -15,6 +16,7 @@ addIcons({
 
 /** English title, German title and icon, by the name of the resource. */
 const RESOURCES = {
+  overview: ["Overview", "Übersicht", "dashboard"],
   history: ["History", "Verlauf", "history"],
   accounts: ["Accounts", "Konten", "people"],
   users: ["API keys", "API-Schlüssel", "key"],

@@ -4,7 +4,7 @@
 /** @typedef {import("/web/form_controls.js").Values} Values */
 /** @typedef {import("./collection.js").Collection} Collection */
 /** @typedef {{root: any, refresh?: () => unknown}} Part */
-/** @typedef {{label: string, show: (item: any) => any, kind?: string}} Column */
+/** @typedef {{label: string, show: (item: any) => any, kind?: string, sort?: string}} Column */
 
 /**
  * Setting of a resource. Its texts come from the words of the resource, by `key` or else by `name`.
@@ -17,6 +17,7 @@
  * @property {string} [fault] Key of the text for a refused value.
  * @property {boolean} [isSecret] The API never returns it.
  * @property {boolean} [isFormOnly] The details of an item leave it out.
+ * @property {any} [usual] The details of an item leave this value out.
  * @property {boolean} [keepsEmpty] An empty text is sent as such, not as null.
  * @property {(item: Item) => any} [toForm]
  * @property {(value: any) => any} [toApi]
@@ -62,6 +63,10 @@
  * @property {(at: Collection) => Column[]} columns Those after the name and the state.
  * @property {(at: Collection, item?: Item) => (Setting | false | undefined)[]} settings Without `item` for a new one.
  * @property {(body: Values, values: Values, item: Item | undefined, site: Site) => Values} [prepare] Completes a body.
+ * @property {(body: Values, item: Item | undefined, at: Collection, memo: Item) => Promise<any>} [submit] Replaces the
+ *   request of its form. `memo` lasts while the form is open.
+ * @property {boolean} [hasWideForm]
+ * @property {(item: Item, at: Collection) => any} [picture] Returns what stands above the facts of an item.
  * @property {(item: Item) => string | false} [warningOf] Returns what saving or enabling an item may destroy.
  * @property {(before: Item, after: Item, at: Collection) => string | false} [lossOf] Returns what a change may destroy.
  * @property {Fault[]} [faults] Errors for which it has texts of its own.
@@ -74,7 +79,7 @@
 
 /**
  * @typedef {object} Requests
- * @property {(pageCount: number) => Promise<{items: Item[], cursor?: string | null}>} list
+ * @property {(pageCount: number, search?: Values) => Promise<{items: Item[], cursor?: string | null}>} list
  * @property {(id: string) => Promise<Item>} get
  * @property {(body: Values) => Promise<Item>} create
  * @property {(id: string, body: Values) => Promise<unknown>} change
@@ -91,6 +96,9 @@
  * @property {boolean} [isOperator] The routes are those of `/admin`.
  * @property {boolean} [isOverview] The route lists the items of all associations, and can change none.
  * @property {boolean} [isReadOnly]
+ * @property {boolean} [isSearched] The server filters and sorts the list.
+ * @property {boolean} [listsFiles] The user can list folders, so that fields complete their names.
+ * @property {string} [historyRoute] Route of the history, to which parameters are appended.
  * @property {(verb: "create" | "update" | "delete") => boolean} [allows]
  * @property {(scope: string) => boolean} [canGrant] All by default.
  * @property {Partial<Requests>} [requests] Replaces those of REST.

@@ -6,9 +6,11 @@ import { icon } from "/web/icons.js";
 import { openMenu } from "/web/menu.js";
 import { LiveView, Table, badge, twoLines, updateChildren } from "/web/table.js";
 import { Collection } from "./collection.js";
+import { healthFacts } from "./job_health.js";
 import { factsOf } from "./resource_settings.js";
 import { common } from "./resource_words.js";
-import { authorName, banners, facts, remark, section } from "./view_parts.js";
+import { selectionTools } from "./selection_tools.js";
+import { authorName, banners, box, facts, remark, section } from "./view_parts.js";
 
 /** @typedef {import("./resource_types.js").Item} Item */
 /** @typedef {import("./resource_types.js").Resource} Resource */
@@ -18,14 +20,16 @@ import { authorName, banners, facts, remark, section } from "./view_parts.js";
  * Returns the table of a collection, and the tools that filter it and add to it.
  * @param {Collection} at
  * @param {string} buttonClass
+ * @param {URLSearchParams} [query] Filter and order from the address, which then keeps them.
  */
-function listOf(at, buttonClass) {
+function listOf(at, buttonClass, query) {
   const { resource, site } = at;
   const hrefOf = (/** @type {Item} */ item) => `${site.href}/${item.id}`;
   /** @param {Item} item */
   const nameCell = (item) => {
     const name = site.href ? element("a", { href: hrefOf(item) }, at.nameOf(item)) : at.nameOf(item);
-    return twoLines(name, resource.noteOf?.(item, at));
+    const lines = twoLines(name, resource.noteOf?.(item, at));
+    return selection ? element("div", { class: "picked-name" }, selection.boxOf(item), element("div", {}, lines)) : lines;
   };
   /** @param {Item} item */
   const stateCell = (item) => {
@@ -34,20 +38,38 @@ function listOf(at, buttonClass) {
   };
   const table = new Table({
     label: resource.say("title"),
-    read: (pageCount) => at.list(pageCount),
+    read: (pageCount, search) => at.list(pageCount, search),
+    isSearched: site.isSearched,
     emptyText: resource.say("empty"),
     nameOf: (item) => at.nameOf(item),
     columns: [
-      { label: common("name"), kind: "wide", show: nameCell },
+      { label: common("name"), kind: "wide", show: nameCell, sort: "username" },
       ...(site.columns ?? []),
       ...(resource.hasNoState ? [] : [{ label: common("state"), show: stateCell }]),
       ...resource.columns(at),
     ],
     actions: (item) => at.actionsOf(item),
   });
-  const add = async () => {
+  /** @type {ReturnType<typeof selectionTools> | undefined} */
+  const selection = site.isSearched && at.allows("update") ? selectionTools(table, at) : undefined;
+  if (query) {
+    Object.assign(table, { filter: query.get("filter") ?? "", sort: query.get("sort") ?? "" });
+    table.arranged = () => {
+      const kept = Object.entries({ filter: table.filter, sort: table.sort }).filter(([, value]) => value);
+      const address = `${site.href}?${new URLSearchParams(kept)}`.replace(/\?$/, "");
+      if (table.root.isConnected) history.replaceState(history.state, "", address);
+    };
+  }
+  /** @param {Item} [proposed] */
+  const add = async (proposed) => {
     const address = location.hash;
-    const item = await at.add();
+    const item = await at.add(proposed);
+    // In a long list the new item would be out of sight.
+    if (item && site.isSearched && !table.count.hidden) {
+      Object.assign(table, { filter: "", sort: "-id" });
+      /** @type {HTMLInputElement} */ (filter.querySelector("input")).value = "";
+      table.arranged();
+    }
     // The sections show whether the new item works.
     const opens = resource.sections && !resource.staysInList;
     if (item && opens && site.href && location.hash === address) location.hash = hrefOf(item);
@@ -57,8 +79,8 @@ function listOf(at, buttonClass) {
     ...[item.description, item.path, item.login, item.chroot, item.url, item.accessKey],
     ...(site.textsOf?.(item) ?? []),
   ]);
-  const adder = at.allows("create") && button("plus", resource.say("add"), () => at.run(add), { class: buttonClass });
-  return { table, tools: [filter, adder] };
+  const adder = at.allows("create") && button("plus", resource.say("add"), () => at.run(() => add()), { class: buttonClass });
+  return { table, tools: [filter, adder], selection, add };
 }
 
 /**
@@ -79,14 +101,20 @@ export function listSection(resource, site, refresh) {
  * @param {HTMLElement} opener
  * @param {Resource} resource
  * @param {Site} site
+ * @param {URLSearchParams} [query]
  */
-export function listView(opener, resource, site) {
+export function listView(opener, resource, site, query) {
   const at = new Collection(resource, site);
-  const { table, tools } = listOf(at, "button main");
+  const { table, tools, selection, add } = listOf(at, "button main", query);
   const [title, text] = [resource.say("title"), resource.say("text")];
-  const view = new LiveView({ opener, title, text, tools, parts: [table], explain: at.explain });
+  const view = new LiveView({ opener, title, text, tools, parts: selection ? [selection, table] : [table], explain: at.explain });
   view.root.classList.add("resource-view");
   at.refresh = () => view.refresh();
+  const role = query?.get("new");
+  if (role && at.allows("create")) {
+    history.replaceState(history.state, "", site.href);
+    at.run(() => add(role === "partner" ? { role } : {}));
+  }
   return view;
 }
 
@@ -121,6 +149,7 @@ function creationOf({ createdAt, createdBy }) {
 export function detailView(opener, resource, site, id) {
   const at = new Collection(resource, site);
   const [warnings, details, tools] = [banners(), facts(), element("div", { class: "tools" })];
+  const picture = box("div", null, (node) => node);
   /** @type {Item | undefined} */
   let current;
   const sections = resource.sections?.(id, at, () => current) ?? [];
@@ -135,10 +164,13 @@ export function detailView(opener, resource, site, id) {
     );
     warnings.show([
       reason && [tone, reason],
+      ...(item.warnings ?? []).map((/** @type {string} */ warning) => ["warn", warning]),
       item.managedBy && ["idle", common("managedBy", { name: item.managedBy })],
     ]);
+    picture.show([resource.picture?.(item, at)]);
     details.show([
       !resource.hasNoState && [common("state"), badge(tone, text)],
+      ...healthFacts(item.status?.health),
       ...(site.facts?.(item) ?? []),
       ...(resource.facts?.(item, at) ?? []),
       ...factsOf(at.settingsOf(item), resource.say, item),
@@ -154,7 +186,7 @@ export function detailView(opener, resource, site, id) {
     opener: [opener, element("a", attributes, icon("left"))],
     title: resource.say("title"),
     tools: [tools],
-    parts: [warnings, { root: details.root, refresh }, { root: sectionsRoot }],
+    parts: [warnings, picture, { root: details.root, refresh }, { root: sectionsRoot }],
     explain: at.explain,
   });
   view.root.classList.add("resource-view");

@@ -4,6 +4,7 @@ import { call } from "/web/api.js";
 import { formatSize, formatTime, visibleName } from "/web/format.js";
 import { badge, timeOf, twoLines } from "/web/table.js";
 import { MATCH, storageSetting, timeZoneSetting } from "./common_settings.js";
+import { folderParts } from "./folder_control.js";
 import { wordsOf } from "./resource_words.js";
 import { authorName, confirm, remark, rowsSection, showRows } from "./view_parts.js";
 
@@ -136,7 +137,7 @@ export const RETENTION = {
     const acts = { isShown: (/** @type {Item} */ { action }) => action !== "keep" };
     const more = { fold: "more", ...acts };
     return [
-      { name: "path", isRequired: true, isNarrow: true, isFormOnly: true, fault: "pathFault" },
+      { name: "path", isRequired: true, isNarrow: true, isFormOnly: true, fault: "pathFault", ...folderParts(at.site) },
       { ...MATCH, isNarrow: true },
       { name: "action", choices: ["delete", "move", "archive", "keep"], initial: "delete", isNarrow: true },
       { name: "olderThanDays", type: "number", min: 0, isRequired: true, isNarrow: true, ...acts },

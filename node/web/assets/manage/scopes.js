@@ -58,7 +58,7 @@ export const PROGRAM_SCOPES = ["event.read", "link.create", "share.manage", "edg
 export const MANAGEMENT_SCOPES = [
   "history.read",
   ...["list", "get", "create", "update", "delete"].map((verb) => `ftpaccount.${verb}`),
-  ..."user webhook target mirror retention flow key expectation brand".split(" ").map((noun) => `${noun}.manage`),
+  ..."user webhook target mirror retention flow key expectation brand share".split(" ").map((noun) => `${noun}.manage`),
 ];
 
 /** @param {string | null | undefined} scopes */

@@ -138,7 +138,7 @@ function settings({ site }, target) {
     only("directory", "directory", required, directory),
     only("ftp", "tls", { choices: ["explicit", "implicit", "none"], initial: "explicit" }),
     only("sftp", "hostKey", { fold: "keys" }),
-    only("sftp", "privateKey", secret, key, { type: "lines" }),
+    only("sftp", "privateKey", secret, key, { type: "file" }),
     only("sftp", "passphrase", secret, key),
     target && only("sftp", "removeKey", { type: "flag", fold: "keys" }),
     only(STORES, "endpoint"),

@@ -48,6 +48,13 @@ export function box(name, className, build) {
   return { root, show };
 }
 
+/** Returns a box for large figures: `{label, value, note, href}`. */
+export function tiles() {
+  return box("div", "tiles", ({ label, value, note, href }) =>
+    element(href ? "a" : "div", { class: "tile", href }, label, element("strong", {}, value), note),
+  );
+}
+
 /** Returns a box for facts: `[label, value]`. */
 export function facts() {
   return box("dl", "facts", ([label, value]) => {
@@ -70,6 +77,17 @@ export function banners() {
 export function authorName(author) {
   if (author === "association") return common("theAssociation");
   return author.replace(/#\d+$/, "");
+}
+
+/**
+ * Lets the browser save the body of a response as a file.
+ * @param {Response} response
+ * @param {string} name
+ */
+export async function saveResponse(response, name) {
+  const href = URL.createObjectURL(await response.blob());
+  element("a", { href, download: name }).click();
+  setTimeout(() => URL.revokeObjectURL(href), 60_000);
 }
 
 /** @param {string} text */

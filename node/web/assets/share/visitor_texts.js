@@ -74,6 +74,7 @@ addTexts({
   progress: ["Progress", "Fortschritt"],
   others: ["and {count} more", "und {count} weitere"],
   thanks: ["Thank you!", "Vielen Dank!"],
+  senderName: ["Your name (optional)", "Ihr Name (optional)"],
   arrived: [
     "{count} file has arrived.|{count} files have arrived.",
     "{count} Datei ist angekommen.|{count} Dateien sind angekommen.",

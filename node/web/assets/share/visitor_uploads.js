@@ -13,6 +13,8 @@ import { asRequestError } from "./visitor_requests.js";
 /** @typedef {import("./visitor_sending.js").Upload} Upload */
 
 const ROWS_MAX_COUNT = 100;
+/** Characters at the end of a name that are always shown. */
+const NAME_END_COUNT = 12;
 
 export class UploadZone {
   #sign = element("span");
@@ -22,6 +24,13 @@ export class UploadZone {
   #rows = element("ul", { class: "transfers", tabindex: 0 });
   #retry = button(null, t("tryAgain"), () => this.#sendAgain());
   #choices = element("div", { class: "choices" });
+  /** A name that the visitor enters becomes the folder of the files. */
+  #sender = element("input", { type: "text", id: "sender", autocomplete: "name", maxlength: 60 });
+  /**
+   * What has arrived since the page was opened, the latest first.
+   * @type {Upload[]}
+   */
+  #receipt = [];
   #head;
   #files;
   #queue;
@@ -42,6 +51,9 @@ export class UploadZone {
     if (hasFolders) this.#choices.append(...this.#chooser(t("chooseFolder"), "button", true));
     this.#choices.append(this.#retry);
     const parts = [this.#sign, element("div", { class: "words" }, this.#title, this.#text), this.#choices];
+    const sender = element("div", { class: "sender" }, element("label", { for: "sender" }, t("senderName")), this.#sender);
+    // A visitor who sees the folders can choose one.
+    if (!files) parts.splice(2, 0, sender);
     this.root = element("div", { class: `upload ${files ? "beside" : "alone"}` }, parts, this.#bar, this.#rows);
     addEventListener("dragover", (event) => this.#drag(event, true));
     addEventListener("dragleave", (event) => this.#drag(event, event.relatedTarget !== null));
@@ -61,7 +73,8 @@ export class UploadZone {
   }
 
   get #folder() {
-    return this.#files?.folder ?? "/";
+    const name = this.#sender.value.replace(/[/\\\p{Cc}]/gu, " ").replace(/^[\s.]+|[\s.]+$/g, "");
+    return this.#files?.folder ?? `/${name}`;
   }
 
   /**
@@ -134,7 +147,8 @@ export class UploadZone {
   }
 
   async #finish() {
-    const [done, failed] = [this.#inState("done"), this.#inState("failed")];
+    const [now, failed] = [this.#inState("done"), this.#inState("failed")];
+    const done = (this.#receipt = [...new Set([...now, ...this.#receipt])]);
     const count = done.filter(({ file }) => file).length;
     const arrived = [
       count > 0 && t("arrived", { count }),
@@ -142,12 +156,12 @@ export class UploadZone {
     ];
     const title = failed.length > 0 ? t("notSent", { count: failed.length }) : t("thanks");
     const text = arrived.filter(Boolean).join(" ");
-    this.#show(failed.length > 0 ? "warning" : "check", title, text, failed);
+    this.#show(failed.length > 0 ? "warning" : "check", title, text, failed.length > 0 || this.#files ? failed : done);
     announce(`${title} ${text}`);
     const failure = await this.#head.refresh().then(() => null, asRequestError);
     // The last upload that a link allows ends it. The visitor keeps the thanks.
     if (failure && isEnd(failure)) this.#head.change({ uploadsLeft: null, bytesLeft: null, expiresAt: undefined });
-    else if (done.length > 0) this.#files?.load();
+    else if (now.length > 0) this.#files?.load();
     const { uploadsLeft, bytesLeft } = this.#head.facts;
     if (this.#queue.isBusy || !((failure && isEnd(failure)) || uploadsLeft === 0 || bytesLeft === 0)) return;
     this.#text.textContent = `${text} ${t("closed")}`;
@@ -156,9 +170,12 @@ export class UploadZone {
 }
 
 /** @param {Upload} upload */
-function rowOf({ file, path, size, sentBytes, reason }) {
-  const state = reason ?? (sentBytes > 0 ? formatPercent(sentBytes, size) : formatSize(size));
+function rowOf({ file, path, size, sentBytes, reason, state: progress }) {
+  const state = reason ?? (sentBytes > 0 && progress !== "done" ? formatPercent(sentBytes, size) : formatSize(size));
   const picture = entryIcon(kindOf({ type: file ? "file" : "directory", name: path }));
-  const name = element("span", { class: "path" }, visibleName(path));
+  // Names often differ only at their end, so a long one loses its middle.
+  const letters = [...visibleName(path)];
+  const parts = [letters.slice(0, -NAME_END_COUNT), letters.slice(-NAME_END_COUNT)];
+  const name = element("span", { class: "path" }, parts.map((part) => element("span", {}, part.join(""))));
   return element("li", { class: reason && "failed" }, picture, name, element("span", { class: "soft" }, state));
 }

@@ -3,7 +3,11 @@
 import { button, element } from "./dom.js";
 import { addTexts, t } from "./texts.js";
 
-addTexts({ generateSecret: ["Generate", "Erzeugen"] });
+addTexts({
+  generateSecret: ["Generate", "Erzeugen"],
+  readFromFile: ["Read a file", "Datei einlesen"],
+  chooseSome: ["Choose at least one.", "Wählen Sie mindestens einen Eintrag."],
+});
 
 /** @typedef {Record<string, any>} Values */
 
@@ -32,9 +36,10 @@ addTexts({ generateSecret: ["Generate", "Erzeugen"] });
 
 /**
  * Builds the `node` of a field, whose input gets the attributes in `shared`. A `fieldset` brings its own label.
- * `check` marks the faults that the browser does not find, and returns false if there are any. `write` sets a value
- * that is not the text of the node.
- * @typedef {{node: HTMLElement, read: () => any, write?: (value: any) => void, check?: () => boolean}} BuiltControl
+ * `check` marks the faults that the browser does not find, and returns false if there are any. `faultOf` returns
+ * one as a text instead. `write` sets a value that is not the text of the node. `watch` gets the values of the form.
+ * @typedef {{node: HTMLElement, read: () => any, write?: (value: any) => void, check?: () => boolean,
+ *   faultOf?: () => string, watch?: (values: Values) => void}} BuiltControl
  * @typedef {(field: Field, shared: Values) => BuiltControl} Control
  */
 
@@ -43,6 +48,8 @@ const SIZE_UNITS = Object.entries({ KB: 1e3, MB: 1e6, GB: 1e9, TB: 1e12 });
 const PASSWORD_ALPHABET = "abcdefghijkmnpqrstuvwxyzACDEFGHJKLMNPQRTUVWXY34679";
 /** Gives 112 bits. */
 const PASSWORD_LENGTH = 20;
+/** More than any key has, so that a wrong file does not freeze the page. */
+const FILE_MAX_BYTES = 1 << 20;
 
 export function generatePassword() {
   const numbers = crypto.getRandomValues(new Uint32Array(PASSWORD_LENGTH));
@@ -118,7 +125,7 @@ function secretControl(field, shared) {
  * Some of the `options`. An option may be a bare text.
  * @type {Control}
  */
-function flagsControl({ label, value, options = [] }, shared) {
+function flagsControl({ label, value, options = [], isRequired }, shared) {
   const all = options.map((one) => (Array.isArray(one) ? one : [one, one]));
   const inputs = all.map(([one]) => element("input", { type: "checkbox", checked: value?.includes(one) }));
   const labels = all.map(([, text, hint], index) => {
@@ -127,7 +134,23 @@ function flagsControl({ label, value, options = [] }, shared) {
   });
   const list = element("div", { class: all.some(([, , hint]) => hint) ? "flags explained" : "flags" }, labels);
   const node = element("fieldset", shared, element("legend", {}, label), list);
-  return { node, read: () => all.filter((_, index) => inputs[index].checked).map(([one]) => one) };
+  const read = () => all.filter((_, index) => inputs[index].checked).map(([one]) => one);
+  return { node, read, faultOf: () => (isRequired && read().length === 0 ? t("chooseSome") : "") };
+}
+
+/**
+ * Text, such as a key, that the user pastes or reads from a file.
+ * @type {Control}
+ */
+function fileControl(field, shared) {
+  const { node: area, read } = textControl("textarea")(field, shared);
+  const input = element("input", { type: "file", hidden: true });
+  input.addEventListener("change", async () => {
+    /** @type {HTMLTextAreaElement} */ (area).value = (await input.files[0]?.slice(0, FILE_MAX_BYTES).text()) ?? "";
+    area.dispatchEvent(new Event("input", { bubbles: true }));
+  });
+  const choose = button("upload", t("readFromFile"), () => input.click(), { class: "button small" });
+  return { node: element("div", { class: "from-file" }, area, choose, input), read };
 }
 
 /** @type {Record<string, Control>} */
@@ -141,6 +164,7 @@ export const CONTROLS = {
   date: dateControl,
   secret: secretControl,
   flags: flagsControl,
+  file: fileControl,
   list: (field, shared) => {
     const { node, read } = CONTROLS.lines({ ...field, value: field.value?.join("\n") }, shared);
     const linesOf = (/** @type {string} */ text) => text.split("\n").map((line) => line.trim());

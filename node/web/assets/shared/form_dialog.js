@@ -18,10 +18,11 @@ addTexts({ copyAllValues: ["Copy all", "Alles kopieren"] });
  * a `FieldError` appears at its field. `changed` has only the values that the user has changed.
  * @param {string} title
  * @param {{text?: string, fields: (Field | false | null | undefined)[], action: string, isDangerous?: boolean,
+ *   isWide?: boolean,
  *   save: (values: Values, changed: Values) => any, explain?: (error: any) => string}} options
  */
-export function showForm(title, { text, fields, action, isDangerous, save, explain = reasonOf }) {
-  return showDialog(title, "dialog form-dialog", (close) => {
+export function showForm(title, { text, fields, action, isDangerous, isWide, save, explain = reasonOf }) {
+  return showDialog(title, `dialog form-dialog${isWide ? " wide" : ""}`, (close) => {
     const built = new FormFields(fields.filter(Boolean));
     const error = element("p", { class: "field-error", role: "alert" });
     const submit = element("button", { class: `button ${isDangerous ? "dangerous" : "main"}` }, action);

@@ -69,6 +69,7 @@ class FormField {
   update(values) {
     const { isShown, follow } = this.field;
     this.root.hidden = isShown ? !isShown(values) : false;
+    this.control.watch?.(values);
     if (!follow || this.#isEdited) return;
     const { node, write } = this.control;
     if (write) write(follow(values));
@@ -91,6 +92,11 @@ class FormField {
   /** Returns false, and shows why, if the value cannot be sent. */
   check() {
     if (this.control.check) return this.control.check();
+    const fault = this.control.faultOf?.();
+    if (fault) {
+      this.refuse(fault);
+      return false;
+    }
     const inputs = /** @type {HTMLInputElement[]} */ ([...this.root.querySelectorAll(INPUTS)]);
     const wrong = inputs.find((input) => !input.validity.valid && !input.closest("[hidden]"));
     if (wrong) this.refuse(faultOf(wrong), wrong);
@@ -129,8 +135,11 @@ export class FormFields {
   }
 
   #update() {
-    const values = valuesOf(this.#fields);
-    for (const field of this.#fields) field.update(values);
+    // A proposed value decides which other fields are shown.
+    for (let round = 0; round < 2; round += 1) {
+      const values = valuesOf(this.#fields);
+      for (const field of this.#fields) field.update(values);
+    }
     for (const [fold, members] of this.#folds) fold.hidden = members.every(({ root }) => root.hidden);
   }
 

@@ -21,8 +21,8 @@ export function addressOf(directory, file) {
 }
 
 /** Returns the address of the history of a file or directory. */
-export function historyAddressOf(path) {
-  return `#manage/history?path=${encodeURIComponent(path)}`;
+export function historyAddressOf(path, isFile = false) {
+  return `#manage/history?${isFile ? "file" : "path"}=${encodeURIComponent(path)}`;
 }
 
 /** Returns the address of a search for a text below a directory. */

@@ -2,10 +2,10 @@
 
 import { button, element, iconButton } from "./dom.js";
 import { reasonOf } from "./errors.js";
-import { formatFullTime, formatTime, visibleName } from "./format.js";
+import { formatFullTime, formatNumber, formatTime, visibleName } from "./format.js";
 import { icon } from "./icons.js";
 import { openMenu } from "./menu.js";
-import { t } from "./texts.js";
+import { addTexts, t } from "./texts.js";
 import { showToast } from "./toasts.js";
 
 const REFRESH_MS = 3000;
@@ -14,6 +14,10 @@ const PAUSE_FACTOR = 10;
 const FILTER_DELAY_MS = 200;
 /** Rows that a table shows at first, and that each "Show more" adds. */
 const STEP_COUNT = 100;
+/** Rows that a reader counts at a glance. */
+const UNCOUNTED_MAX_COUNT = 10;
+
+addTexts({ shownOf: ["{part} of {whole} shown", "{part} von {whole} angezeigt"] });
 
 /**
  * Returns the content of a cell with a second, smaller line. Texts may come from clients.
@@ -51,33 +55,62 @@ export class Table {
   #shownCount = STEP_COUNT;
   #hasNextPage = false;
   #readCount = 0;
+  /** Number of all matching items, if the server tells it. */
+  #total;
+  #sorters = [];
+  /** Keys of the selected rows. */
+  selection = new Set();
+  /** Field by which the server sorts, after a "-" for the descending order; empty for its default. */
+  sort = "";
+  /** Is called when the user has changed the filter or the order. */
+  arranged = () => {};
 
   /**
    * `read(pageCount)` returns `{items, cursor}`. A column is `{label, show(item), kind}`; `kind` is "number" or "wide".
    * `actions(item)` returns the items of the menu of a row, and `nameOf(item)` names the row for screen readers.
+   * With `isSearched` the server filters, and sorts by the `sort` of a column.
    * @param {{label: string, columns: {label: string, show: (item: any) => any, kind?: string}[], emptyText: string,
-   *   read: (pageCount: number) => Promise<any>, keyOf?: (item: any) => unknown, nameOf?: (item: any) => string,
+   *   read: (pageCount: number, search: Record<string, string>) => Promise<any>, isSearched?: boolean,
+   *   keyOf?: (item: any) => unknown, nameOf?: (item: any) => string,
    *   actions?: (item: any) => any[]}} options
    */
-  constructor({ label, columns, read, emptyText, keyOf = (item) => item.id, nameOf, actions }) {
-    Object.assign(this, { columns, read, emptyText, keyOf, nameOf, actions, filter: "" });
-    const heads = columns.map(({ label: text, kind }) => element("th", { scope: "col", class: kind }, text));
+  constructor({ label, columns, read, emptyText, keyOf = (item) => item.id, nameOf, actions, isSearched }) {
+    Object.assign(this, { columns, read, emptyText, keyOf, nameOf, actions, isSearched, filter: "" });
+    const heads = columns.map(({ label: text, kind, sort }) => {
+      const sorter = isSearched && sort && button(null, text, () => this.#sortBy(sort), { class: "sorter" });
+      const cell = element("th", { scope: "col", class: kind }, sorter || text);
+      if (sorter) this.#sorters.push([sort, cell]);
+      return cell;
+    });
     if (actions) heads.push(element("th", { scope: "col" }, element("span", { class: "unseen" }, t("actions"))));
     this.body = element("tbody", {});
     const head = element("thead", {}, element("tr", {}, heads));
     this.table = element("table", { "aria-label": label, hidden: true }, head, this.body);
     this.note = element("p", { class: "table-note" }, t("loading"));
     this.more = button(null, t("showMore"), () => this.#showMore(), { class: "link", hidden: true });
-    this.root = element("div", { class: "table" }, this.table, this.note, this.more);
+    this.count = element("p", { class: "soft table-count", hidden: true });
+    this.root = element("div", { class: "table" }, this.table, this.note, this.count, this.more);
   }
 
   async refresh() {
     const number = (this.#readCount += 1);
-    const { items, cursor } = await this.read(this.filter ? Infinity : this.#pageCount);
+    const pageCount = this.filter && !this.isSearched ? Infinity : this.#pageCount;
+    const { items, cursor, total } = await this.read(pageCount, { match: this.filter, sort: this.sort });
     // A slow response must not replace that of a later request, which may have another filter.
     if (number !== this.#readCount) return;
-    [this.#items, this.#hasNextPage] = [items, Boolean(cursor)];
+    [this.#items, this.#hasNextPage, this.#total] = [items, Boolean(cursor), total];
     this.#show();
+  }
+
+  #sortBy(field) {
+    this.sort = this.sort === field ? `-${field}` : field;
+    this.arranged();
+    this.refresh().catch(showError);
+  }
+
+  /** Returns the selected items that the table shows. */
+  selected() {
+    return [...this.#rows].filter(([key]) => this.selection.has(key)).map(([, row]) => row.item);
   }
 
   #showMore() {
@@ -92,6 +125,7 @@ export class Table {
     let timer;
     const apply = () => {
       this.filter = input.value.trim().toLowerCase();
+      this.arranged();
       this.refresh().catch(showError);
     };
     const oninput = () => {
@@ -99,11 +133,12 @@ export class Table {
       timer = setTimeout(apply, FILTER_DELAY_MS);
     };
     const input = element("input", { type: "search", placeholder: t("filter"), "aria-label": t("filter"), oninput });
+    input.value = this.filter;
     return element("label", { class: "filter" }, icon("search"), input);
   }
 
   #show() {
-    const found = this.filter ? this.#items.filter(this.matches) : this.#items;
+    const found = this.filter && !this.isSearched ? this.#items.filter(this.matches) : this.#items;
     const rows = new Map(found.slice(0, this.#shownCount).map((item) => [this.keyOf(item), this.#rowOf(item)]));
     for (const [key, row] of this.#rows) if (!rows.has(key)) row.remove();
     let next = this.body.firstElementChild;
@@ -116,6 +151,14 @@ export class Table {
     this.table.hidden = rows.size === 0;
     this.note.hidden = rows.size > 0;
     this.note.textContent = this.filter ? t("nothingMatches") : this.emptyText;
+    const total = this.#total ?? (this.#hasNextPage ? 0 : found.length);
+    this.count.hidden = total <= UNCOUNTED_MAX_COUNT;
+    this.count.textContent = t("shownOf", { part: formatNumber(rows.size), whole: formatNumber(total) });
+    for (const [field, cell] of this.#sorters) {
+      const order = { [field]: "ascending", [`-${field}`]: "descending" }[this.sort];
+      if (order) cell.setAttribute("aria-sort", order);
+      else cell.removeAttribute("aria-sort");
+    }
     this.more.hidden = found.length <= rows.size && !this.#hasNextPage;
   }
 

@@ -53,7 +53,12 @@ impl Digest {
 
     fn list(&mut self, event: &Value) {
         let text = |pointer: &str| event.pointer(pointer).map_or_else(String::new, shown);
-        let title = format!("{} {}", text("/type"), text("/subject"));
+        // The sentence of an alert says all that a reader of the subject needs.
+        let about = ["/data/summary", "/data/message", "/subject"]
+            .map(text)
+            .into_iter()
+            .find(|about| !about.is_empty());
+        let title = format!("{} {}", text("/type"), about.unwrap_or_default());
         let title = title.trim_end();
         if self.is_empty() {
             (self.first_type, self.first_id, self.title) = (text("/type"), text("/id"), title.to_owned());
@@ -69,7 +74,11 @@ impl Digest {
                 ("address", text("/data/clientAddress")),
             ]);
         } else if let Some(data) = event.get("data").and_then(Value::as_object) {
-            facts.extend(data.iter().map(|(name, value)| (name.as_str(), shown(value))));
+            facts.extend(
+                data.iter()
+                    .filter(|(name, _)| *name != "summary")
+                    .map(|(name, value)| (name.as_str(), shown(value))),
+            );
         }
         // Writing to a String cannot fail.
         let _ = writeln!(self.lines, "{title}\n  time: {}", text("/time"));

@@ -8,19 +8,24 @@ use filegrid_base::clock;
 use filegrid_common::key_file;
 use filegrid_common::registry::mail_recipients;
 use filegrid_jobs::{Limit, Turns};
+use filegrid_outbound::Connector;
 use filegrid_outbound::shorten;
 use filegrid_tree::AssociationId;
 use lettre::message::Mailbox;
 use lettre::message::header::{ContentType, HeaderName, HeaderValue};
 use lettre::transport::smtp::Error as SmtpError;
 use lettre::transport::smtp::authentication::DEFAULT_MECHANISMS;
+use lettre::transport::smtp::authentication::{Credentials, Mechanism};
 use lettre::transport::smtp::client::{AsyncSmtpConnection, Certificate, TlsParameters};
+use lettre::transport::smtp::commands::{Data, Mail, Rcpt};
 use lettre::transport::smtp::extension::ClientId;
+use lettre::transport::smtp::response::Response;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
 use super::account_mails::ResetLimit;
 use super::hourly_limit::HourlyLimit;
+use super::oauth::Tokens;
 use super::settings::{Encryption, MailSettings};
 use crate::delivery::DeliveryAttempt;
 use crate::limits::{MAIL_CONNECT_TIMEOUT, MAIL_CONNECTIONS_MAX_COUNT, MAIL_TIMEOUT};
@@ -35,11 +40,16 @@ pub(crate) struct Mailer {
     connections: Arc<Turns>,
     pub limit: Mutex<HourlyLimit>,
     pub resets: Mutex<ResetLimit>,
+    tokens: Tokens,
 }
 
 impl Mailer {
     /// Prepares the connections. `ca` is a file with further certificate authorities.
-    pub(crate) fn new(settings: Option<MailSettings>, ca: Option<&Path>) -> Result<Self, String> {
+    pub(crate) fn new(
+        settings: Option<MailSettings>,
+        ca: Option<&Path>,
+        connector: Connector,
+    ) -> Result<Self, String> {
         let server = |settings: MailSettings| prepare_tls(&settings.host, ca).map(|tls| (settings, tls));
         Ok(Self {
             server: settings.map(server).transpose()?,
@@ -49,6 +59,7 @@ impl Mailer {
             }),
             limit: Mutex::default(),
             resets: Mutex::default(),
+            tokens: Tokens::new(connector),
         })
     }
 
@@ -102,8 +113,11 @@ impl Mailer {
         if let Err(Failure::NotSent(_)) = sent {
             self.limit.lock().give_back(association);
         }
+        let refusal = sent.as_ref().map_or("", |(_, refusal)| refusal);
+        let refusal = shorten(refusal, ERROR_MAX_BYTES);
         let (reply, error) = match sent {
-            Ok(reply) => (reply, None),
+            Ok((reply, refusal)) if refusal.is_empty() => (reply, None),
+            Ok((reply, refusal)) => (format!("{reply}; {refusal}"), None),
             Err(Failure::NotSent(error)) => (String::new(), Some(error)),
             Err(Failure::Unknown) => (
                 String::new(),
@@ -120,29 +134,41 @@ impl Mailer {
                 error: error.map(|error| shorten(&error, ERROR_MAX_BYTES)),
             },
             wait_ms: None,
+            refusal,
         }
     }
 
-    /// Returns the reply with which the server has accepted the mail.
-    async fn submit(&self, message: &Message) -> Result<String, Failure> {
+    /// Returns the reply with which the server has accepted the mail, and the recipients that it has refused.
+    async fn submit(&self, message: &Message) -> Result<(String, String), Failure> {
         let (settings, tls) = self.server_for(recipients(message)).map_err(Failure::NotSent)?;
         let mail = compose(&settings.from, message).map_err(Failure::NotSent)?;
-        let connected = timeout(MAIL_CONNECT_TIMEOUT, connect(settings, tls)).await;
+        let login = match (&settings.oauth, settings.credentials.clone()) {
+            (Some(request), _) => {
+                let token = self.tokens.get(request).await.map_err(Failure::NotSent)?;
+                Some((
+                    &[Mechanism::Xoauth2][..],
+                    Credentials::new(request.login.0.clone(), token),
+                ))
+            }
+            (None, login) => login.map(|super::settings::Login(user, password)| {
+                (DEFAULT_MECHANISMS, Credentials::new(user, password))
+            }),
+        };
+        let connected = timeout(MAIL_CONNECT_TIMEOUT, connect(settings, tls, login)).await;
         let connected =
             connected.map_err(|_| Failure::NotSent("the mail server does not answer".to_owned()))?;
         let mut connection = connected.map_err(refusal)?;
-        let sent = timeout(MAIL_TIMEOUT, connection.send(mail.envelope(), &mail.formatted())).await;
-        let reply = match sent {
-            Ok(Ok(reply)) => reply,
+        let sent = timeout(MAIL_TIMEOUT, transfer(&mut connection, &mail)).await;
+        let (reply, refused) = match sent {
+            Ok(Ok(accepted)) => accepted,
             Ok(Err(error)) if error.status().is_some() => return Err(refusal(error)),
             Ok(Err(_)) | Err(_) => return Err(Failure::Unknown),
         };
         // The mail is accepted, whatever happens to QUIT.
         let _ = timeout(QUIT_TIMEOUT, connection.abort()).await;
-        Ok(format!(
-            "{} {}",
-            reply.code(),
-            reply.first_line().unwrap_or_default()
+        Ok((
+            format!("{} {}", reply.code(), reply.first_line().unwrap_or_default()),
+            refused,
         ))
     }
 }
@@ -186,7 +212,35 @@ fn compose(from: &Mailbox, message: &Message) -> Result<lettre::Message, String>
         .map_err(|error| format!("cannot create the mail: {error}"))
 }
 
-async fn connect(settings: &MailSettings, tls: &TlsParameters) -> Result<AsyncSmtpConnection, SmtpError> {
+/// Sends a mail to the recipients that the server accepts. Also returns a sentence about the others.
+///
+/// A temporary refusal fails the whole mail, so that its repetition reaches everybody once.
+async fn transfer(
+    connection: &mut AsyncSmtpConnection,
+    mail: &lettre::Message,
+) -> Result<(Response, String), SmtpError> {
+    let (envelope, mut refused) = (mail.envelope(), Vec::new());
+    connection
+        .command(Mail::new(envelope.from().cloned(), Vec::new()))
+        .await?;
+    for address in envelope.to() {
+        match connection.command(Rcpt::new(address.clone(), Vec::new())).await {
+            Ok(_) => {}
+            Err(error) if error.is_permanent() && refused.len() + 1 < envelope.to().len() => {
+                refused.push(format!("the mail server refuses {address}: {error}"));
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    connection.command(Data).await?;
+    Ok((connection.message(&mail.formatted()).await?, refused.join("; ")))
+}
+
+async fn connect(
+    settings: &MailSettings,
+    tls: &TlsParameters,
+    login: Option<(&[Mechanism], Credentials)>,
+) -> Result<AsyncSmtpConnection, SmtpError> {
     let (address, name) = (
         (settings.host.as_str(), settings.port),
         settings.from.email.domain(),
@@ -200,8 +254,8 @@ async fn connect(settings: &MailSettings, tls: &TlsParameters) -> Result<AsyncSm
     if settings.encryption == Encryption::StartTls {
         connection.starttls(tls.clone(), &name).await?;
     }
-    if let Some(credentials) = &settings.credentials {
-        connection.auth(DEFAULT_MECHANISMS, credentials).await?;
+    if let Some((mechanisms, credentials)) = login {
+        connection.auth(mechanisms, &credentials).await?;
     }
     Ok(connection)
 }

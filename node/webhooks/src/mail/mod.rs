@@ -15,6 +15,7 @@ mod account_mails;
 mod digest;
 mod hourly_limit;
 mod mailer;
+mod oauth;
 mod settings;
 
 pub use self::account_mails::AccountMail;

@@ -4,7 +4,6 @@ use std::net::IpAddr;
 
 use hyper::Uri;
 use lettre::message::Mailbox;
-use lettre::transport::smtp::authentication::Credentials;
 use percent_encoding::percent_decode_str;
 
 /// Protection of the connection to the mail server.
@@ -16,6 +15,16 @@ pub(super) enum Encryption {
     Implicit,
 }
 
+/// User and password. Debug output omits them.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Login(pub(super) String, pub(super) String);
+
+impl std::fmt::Debug for Login {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str("Login")
+    }
+}
+
 /// The settings `smtp_url`, `smtp_from` and `mail_domains`.
 #[derive(Debug, Clone)]
 pub struct MailSettings {
@@ -23,7 +32,8 @@ pub struct MailSettings {
     pub(super) host: String,
     pub(super) port: u16,
     pub(super) encryption: Encryption,
-    pub(super) credentials: Option<Credentials>,
+    pub(super) credentials: Option<Login>,
+    pub(super) oauth: Option<super::oauth::TokenRequest>,
     pub(super) from: Mailbox,
     domains: Vec<String>,
 }
@@ -76,11 +86,28 @@ impl MailSettings {
             port: port.filter(|_| !host.is_empty()).ok_or_else(invalid)?,
             encryption,
             credentials,
+            oauth: None,
             from: from.parse().map_err(|_| {
                 format!("smtp_from: {from:?} is not an address; expected one such as \"Files <files@example.com>\"")
             })?,
             domains: checked_domains(domains)?,
         }))
+    }
+
+    /// Logs in by a token from `url`, unless that is empty. The password in `smtp_url` is then the client secret.
+    ///
+    /// # Errors
+    ///
+    /// A message that names the setting.
+    pub fn with_oauth(mut self, url: &str) -> Result<Self, String> {
+        if !url.is_empty() {
+            let login = self
+                .credentials
+                .take()
+                .ok_or("smtp_oauth_url: put MAILBOX:CLIENT_SECRET@ into smtp_url")?;
+            self.oauth = Some(super::oauth::TokenRequest::parse(url, login)?);
+        }
+        Ok(self)
     }
 
     /// Returns true if the operator allows mails to an address.
@@ -92,10 +119,10 @@ impl MailSettings {
 }
 
 /// Decodes `USER:PASSWORD`.
-fn credentials_of(login: &str) -> Option<Credentials> {
+fn credentials_of(login: &str) -> Option<Login> {
     let decode = |text| Some(percent_decode_str(text).decode_utf8().ok()?.into_owned());
     let (user, password) = login.split_once(':')?;
-    Some(Credentials::new(decode(user)?, decode(password)?))
+    Some(Login(decode(user)?, decode(password)?))
 }
 
 fn checked_domains(domains: &[String]) -> Result<Vec<String>, String> {
@@ -160,10 +187,7 @@ mod tests {
             );
         }
         let credentials = parse("smtp://a%40b.c:p%3A%2F:x@host").unwrap().credentials;
-        assert_eq!(
-            credentials,
-            Some(Credentials::new("a@b.c".to_owned(), "p:/:x".to_owned()))
-        );
+        assert_eq!(credentials, Some(Login("a@b.c".to_owned(), "p:/:x".to_owned())));
     }
 
     #[test]

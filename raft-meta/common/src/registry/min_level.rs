@@ -27,6 +27,9 @@ const SETTINGS_OF_V0_4: &[&str] = &[
     "allowSigningKeys",
     "failIfEmpty",
     "oldAlgorithms",
+    "sincePrevious",
+    "holidays",
+    "ignoreUploader",
 ];
 
 /// Returns the highest level of the fields of a struct, all of which must be listed.

@@ -1,0 +1,339 @@
+//! `GET /jobs` and `/admin/jobs`: the health of webhooks, flows and all other jobs, in one form.
+
+use std::rc::Rc;
+
+use filegrid_auth::{Principal, Scope, missing_right};
+use filegrid_base::clock;
+use filegrid_base::error::Error;
+use filegrid_base::fair_queue::{Party, Slice};
+use filegrid_base::page::Page;
+use filegrid_common::registry::{Registry, Resource, ResourceKind, Webhook};
+use filegrid_http::exchange::Exchange;
+use filegrid_jobs::{JobHealth, JobState};
+use filegrid_tree::AssociationId;
+use serde::Serialize;
+use serde_json::Value;
+use uuid::Uuid;
+
+use crate::admin::Admin;
+use crate::resources::needed_scopes;
+use crate::{Api, Engines, internal, sees_root};
+
+/// Kinds of resources that stop when their owner loses a right.
+const JOB_KINDS: [ResourceKind; 5] = [
+    ResourceKind::Flow,
+    ResourceKind::Expectation,
+    ResourceKind::Mirror,
+    ResourceKind::Retention,
+    ResourceKind::Target,
+];
+
+/// Webhook or resource that acts for an owner.
+#[derive(Clone, Copy)]
+pub(crate) enum Job<'r> {
+    Webhook(&'r Webhook),
+    Resource(&'r Resource),
+}
+
+/// Job with its health.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct JobOverview {
+    /// Its kind, such as `flow`.
+    pub kind: &'static str,
+    /// ID of the webhook or resource; nil for the recovery of the association.
+    pub id: Uuid,
+    /// Text by which people know it.
+    pub description: String,
+    /// Whether it works.
+    pub health: JobHealth,
+    /// True if it has been failing or blocked for so long that it raises an alarm.
+    pub is_stuck: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next_deadline: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    association_key: Option<AssociationId>,
+    /// Its root directory in the tree.
+    #[serde(skip)]
+    pub root: String,
+    /// True if its owner has lost a right.
+    #[serde(skip)]
+    pub has_lost_owner: bool,
+    /// Scope of those who manage its kind.
+    #[serde(skip)]
+    scope: Scope,
+}
+
+impl<'r> Job<'r> {
+    pub(crate) fn all(registry: &'r Registry, association: AssociationId) -> impl Iterator<Item = Self> {
+        let resources = JOB_KINDS
+            .into_iter()
+            .flat_map(move |kind| registry.resources_of(association, kind));
+        let webhooks = registry
+            .association_state(association)
+            .into_iter()
+            .flat_map(|state| state.webhooks());
+        resources
+            .map(|resource| Self::Resource(resource))
+            .chain(webhooks.map(|webhook| Self::Webhook(webhook)))
+    }
+
+    /// Returns ID, kind, owner and root, and true if the job is enabled.
+    pub(crate) fn facts(self) -> (Uuid, &'static str, &'r str, &'r str, bool) {
+        match self {
+            Self::Webhook(row) => (row.id, "webhook", &row.created_by, &row.root, row.enabled),
+            Self::Resource(row) => (row.id, row.kind.name(), &row.created_by, &row.root, row.enabled),
+        }
+    }
+
+    pub(crate) fn description(self) -> String {
+        match self {
+            Self::Webhook(webhook) => webhook.description.clone(),
+            Self::Resource(resource) => description_of(resource),
+        }
+    }
+
+    pub(crate) fn needed_scopes(self) -> Result<Vec<Scope>, Error> {
+        match self {
+            Self::Webhook(webhook) => Ok(filegrid_webhooks::needed_scopes(webhook)),
+            Self::Resource(resource) => needed_scopes(resource),
+        }
+    }
+
+    /// Returns the text by which people know the job, also if it has no description.
+    fn label(self) -> String {
+        let description = self.description();
+        match self {
+            _ if !description.is_empty() => description,
+            // The rest of a URL may be a secret.
+            Self::Webhook(webhook) => webhook
+                .url
+                .split(['/', '?'])
+                .take(3)
+                .collect::<Vec<_>>()
+                .join("/"),
+            Self::Resource(resource) => {
+                let settings: Value = serde_json::from_str(&resource.settings).unwrap_or_default();
+                let path = ["/from/path", "/path", "/paths/0"]
+                    .into_iter()
+                    .find_map(|field| settings.pointer(field)?.as_str());
+                path.unwrap_or_default().to_owned()
+            }
+        }
+    }
+
+    /// Returns what the owner lacks; `None` if the job does not stop for that reason.
+    fn lost_right(self, registry: &Registry, association: AssociationId) -> Option<String> {
+        let (_, _, owner, root, is_enabled) = self.facts();
+        let scopes = is_enabled.then(|| self.needed_scopes().ok()).flatten()?;
+        let lacks = missing_right(registry, association, owner, root, &scopes)?;
+        Some(format!(
+            "its owner {owner} {lacks}; another user must take it over"
+        ))
+    }
+}
+
+pub(crate) fn description_of(resource: &Resource) -> String {
+    let settings: serde_json::Value = serde_json::from_str(&resource.settings).unwrap_or_default();
+    let field = if matches!(resource.kind, ResourceKind::Provider | ResourceKind::Target) {
+        "name"
+    } else {
+        "description"
+    };
+    settings
+        .get(field)
+        .and_then(|text| text.as_str())
+        .unwrap_or_default()
+        .to_owned()
+}
+
+impl Engines {
+    /// Returns the health of a resource whose home node this is; `None` if its kind has none.
+    pub(crate) fn health(&self, resource: &Resource) -> Result<Option<JobHealth>, Error> {
+        match resource.kind {
+            ResourceKind::Target => self.target_health(resource).map(Some),
+            kind if JOB_KINDS.contains(&kind) => self.lifecycle.health(resource),
+            _ => Ok(None),
+        }
+    }
+
+    /// Returns the result of the last test of a target, unless a job has used the target with success since.
+    fn target_health(&self, target: &Resource) -> Result<JobHealth, Error> {
+        let registry = self.lifecycle.context.registrar.current();
+        if !target.enabled {
+            return Ok(JobHealth {
+                state: JobState::Disabled,
+                ..JobHealth::default()
+            });
+        }
+        if let Some(reason) = Job::Resource(target).lost_right(&registry, target.association) {
+            return Ok(JobHealth::stopped(reason));
+        }
+        let (mut last_success_at, mut failure) = (None, None);
+        for user in registry
+            .resources_of(target.association, ResourceKind::Flow)
+            .filter(|flow| flow.uses.contains(&target.id))
+        {
+            last_success_at = last_success_at.max(
+                self.lifecycle
+                    .health(user)?
+                    .and_then(|health| health.last_success_at),
+            );
+        }
+        match self.targets.last_test(target) {
+            Some((time_ms, None)) => last_success_at = last_success_at.max(Some(time_ms)),
+            Some((time_ms, Some(cause))) if Some(time_ms) > last_success_at => {
+                failure = Some((time_ms, cause))
+            }
+            _ => {}
+        }
+        let health = failure.map_or_else(JobHealth::default, |(time_ms, cause)| {
+            JobHealth::fault(JobState::Failing, cause, "correct the target, and test it again")
+                .since(Some(time_ms))
+        });
+        // Only the jobs that use a target can be stuck.
+        Ok(JobHealth {
+            last_success_at,
+            stuck_after_ms: Some(0),
+            ..health
+        })
+    }
+
+    fn overview(
+        &self,
+        registry: &Registry,
+        association: AssociationId,
+        job: Job<'_>,
+    ) -> Result<JobOverview, Error> {
+        let (id, kind, _, root, _) = job.facts();
+        let (health, next_deadline) = match job {
+            Job::Webhook(_) => (self.webhooks.health(association, id)?, None),
+            Job::Resource(resource) => {
+                let status = (resource.kind == ResourceKind::Expectation)
+                    .then(|| self.lifecycle.expectations.status(resource));
+                (
+                    self.health(resource)?.unwrap_or_default(),
+                    status.transpose()?.and_then(|status| status.next_deadline),
+                )
+            }
+        };
+        Ok(JobOverview {
+            kind,
+            id,
+            description: job.label(),
+            is_stuck: health.is_stuck(clock::now_ms()),
+            has_lost_owner: health.state == JobState::Stopped
+                && job.lost_right(registry, association).is_some(),
+            health,
+            next_deadline,
+            association_key: None,
+            root: root.to_owned(),
+            scope: job
+                .needed_scopes()?
+                .first()
+                .copied()
+                .ok_or_else(|| internal("a job needs no scope"))?,
+        })
+    }
+
+    /// Returns the jobs of an association whose home node this is. Must run on a shard, where it takes turns.
+    ///
+    /// # Errors
+    ///
+    /// If the tree cannot be read.
+    pub async fn jobs(&self, association: AssociationId) -> Result<Vec<JobOverview>, Error> {
+        let (registry, mut slice) = (self.lifecycle.context.registrar.current(), Slice::first());
+        let mut all = Vec::new();
+        for job in Job::all(&registry, association) {
+            slice.renew(Party::Association(association)).await;
+            match self.overview(&registry, association, job) {
+                // It was deleted meanwhile.
+                Err(Error::NotFound(_)) => {}
+                overview => all.push(overview?),
+            }
+        }
+        let has_mirrors = registry
+            .resources_of(association, ResourceKind::Mirror)
+            .next()
+            .is_some();
+        let recovery = has_mirrors
+            .then(|| self.lifecycle.recovery_health(association))
+            .transpose()?;
+        all.extend(recovery.filter(JobHealth::has_fault).map(|health| JobOverview {
+            kind: "recovery",
+            id: Uuid::nil(),
+            description: String::new(),
+            is_stuck: health.is_stuck(clock::now_ms()),
+            health,
+            next_deadline: None,
+            association_key: None,
+            root: "/".to_owned(),
+            has_lost_owner: false,
+            scope: Scope::MirrorManage,
+        }));
+        Ok(all)
+    }
+}
+
+/// Returns the field `status` of a resource with its health.
+pub(crate) fn with_health(
+    engines: &Engines,
+    resource: &Resource,
+    status: Option<Value>,
+) -> Result<Option<Value>, Error> {
+    let Some(health) = engines.health(resource)? else {
+        return Ok(status);
+    };
+    let mut fields = status
+        .and_then(|status| status.as_object().cloned())
+        .unwrap_or_default();
+    fields.insert(
+        "health".to_owned(),
+        serde_json::to_value(health).map_err(internal)?,
+    );
+    Ok(Some(fields.into()))
+}
+
+impl Api {
+    pub(crate) async fn list_jobs(
+        &self,
+        exchange: &mut Exchange,
+        principal: Rc<Principal>,
+    ) -> Result<(), Error> {
+        let mut jobs = self.engines.jobs(principal.association).await?;
+        jobs.retain(|job| principal.scopes.has(job.scope) && sees_root(&principal, &job.root));
+        self.json_of(exchange, &Page::whole(jobs)).await
+    }
+}
+
+impl Admin {
+    /// Lists the jobs of all enabled associations that do not work.
+    pub(crate) async fn list_jobs(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        let (own, peers) = self.associations_by_home(exchange)?;
+        let mut page = self.items_of_other_nodes::<Value>(exchange, peers).await;
+        let registry = self.registrar.current();
+        let is_enabled = |key: &AssociationId| {
+            registry
+                .association_state(*key)
+                .is_some_and(|state| state.association().enabled)
+        };
+        for association in own.into_iter().filter(is_enabled) {
+            for job in self
+                .engines
+                .jobs(association)
+                .await?
+                .into_iter()
+                .filter(|job| job.health.has_fault())
+            {
+                let job = JobOverview {
+                    association_key: Some(association),
+                    ..job
+                };
+                page.items.push(serde_json::to_value(job).map_err(internal)?);
+            }
+        }
+        page.items
+            .sort_by_key(|job| job.pointer("/health/failingSince").and_then(Value::as_i64));
+        self.json_of(exchange, &page).await
+    }
+}

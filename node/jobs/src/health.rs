@@ -1,0 +1,129 @@
+//! Health of a job: one form for all kinds, from which the API, the alarms and the pages say the same.
+//!
+//! # Layout
+//!
+//! One row for each job that has succeeded or was reported, under its key: [`StoredHealth`] as JSON.
+
+use filegrid_base::error::Error;
+use filegrid_store::Consumer;
+use filegrid_tree::View;
+use serde::{Deserialize, Serialize};
+
+use crate::rows::{self, JobKey};
+
+/// Time without progress after which a job is stuck, unless its settings specify another one.
+const STUCK_AFTER_MS: i64 = 15 * 60_000;
+
+/// Answer to the question whether a job works.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum JobState {
+    /// Nothing has failed since its last success.
+    #[default]
+    Working,
+    /// Its last attempt has failed, and it tries again by itself.
+    Failing,
+    /// Some of its work waits until a person acts.
+    Blocked,
+    /// It does nothing until a person acts.
+    Stopped,
+    /// A user has disabled it.
+    Disabled,
+}
+
+/// State of a job with its cause. Times are in Unix milliseconds.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct JobHealth {
+    /// Whether it works.
+    pub state: JobState,
+    /// Time of the last success; `None` if none is known.
+    pub last_success_at: Option<i64>,
+    /// Time since which it does not work.
+    pub failing_since: Option<i64>,
+    /// Reason why it does not work.
+    pub cause: Option<String>,
+    /// What a person can do about it.
+    pub remedy: Option<&'static str>,
+    /// Part of a flow that fails: `fetch`, the kind of a step, or `deliver`, for example.
+    pub stage: Option<String>,
+    /// Time since which its oldest unfinished work waits.
+    pub oldest_waiting_at: Option<i64>,
+    /// Milliseconds of failure after which it is stuck, if not the usual ones; 0 for never.
+    #[serde(skip)]
+    pub stuck_after_ms: Option<i64>,
+}
+
+/// Part of a job's health that outlasts a restart or failover.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct StoredHealth {
+    /// Time of a recent success.
+    pub last_success_at: Option<i64>,
+    /// State for which an event was stored, and the beginning of that fault.
+    pub reported: Option<(JobState, i64)>,
+}
+
+impl StoredHealth {
+    /// Returns the key of the row of a job.
+    #[must_use]
+    pub fn row(key: JobKey) -> Vec<u8> {
+        key.row(Consumer::JobHealth, &[])
+    }
+
+    /// Reads the row of a job, or returns the default.
+    ///
+    /// # Errors
+    ///
+    /// If the tree cannot be read.
+    pub fn read(view: &dyn View, key: JobKey) -> Result<Self, Error> {
+        Ok(rows::read(view, &Self::row(key))?.unwrap_or_default())
+    }
+}
+
+impl JobHealth {
+    /// Returns the health of a job that does not work.
+    #[must_use]
+    pub fn fault(state: JobState, cause: impl Into<String>, remedy: &'static str) -> Self {
+        Self {
+            state,
+            cause: Some(cause.into()),
+            remedy: Some(remedy),
+            ..Self::default()
+        }
+    }
+
+    /// Returns the health of a job that does nothing for a reason.
+    #[must_use]
+    pub fn stopped(reason: impl Into<String>) -> Self {
+        Self::fault(
+            JobState::Stopped,
+            reason,
+            "remove the cause and enable it, or take it over",
+        )
+    }
+
+    /// Sets the time since which the job does not work.
+    #[must_use]
+    pub fn since(self, failing_since: Option<i64>) -> Self {
+        Self {
+            failing_since,
+            ..self
+        }
+    }
+
+    /// Returns true if a person should look at the job.
+    #[must_use]
+    pub fn has_fault(&self) -> bool {
+        !matches!(self.state, JobState::Working | JobState::Disabled)
+    }
+
+    /// Returns true if the job has been failing or blocked for so long that it needs an alarm.
+    #[must_use]
+    pub fn is_stuck(&self, now_ms: i64) -> bool {
+        let limit_ms = self.stuck_after_ms.unwrap_or(STUCK_AFTER_MS);
+        matches!(self.state, JobState::Failing | JobState::Blocked)
+            && limit_ms > 0
+            && self.failing_since.is_some_and(|since| now_ms - since >= limit_ms)
+    }
+}

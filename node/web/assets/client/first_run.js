@@ -1,0 +1,50 @@
+// Page of the address that the first start prints: it creates the administrator, and logs that person in.
+
+import { call, logIn, refreshSession } from "/web/api.js";
+import { element } from "/web/dom.js";
+import { formOf, showStep } from "/web/login.js";
+import { addTexts, t } from "/web/texts.js";
+
+addTexts({
+  setUpTitle: ["Welcome to filegrid", "Willkommen bei filegrid"],
+  setUpText: ["Create the account of the administrator.", "Legen Sie das Konto des Administrators an."],
+  setUpCompany: ["Company", "Unternehmen"],
+  setUpName: ["Your account name", "Ihr Kontoname"],
+  setUpPassword: ["Password, at least 8 characters", "Passwort, mindestens 8 Zeichen"],
+  setUpAction: ["Create and log in", "Anlegen und anmelden"],
+  setUpEnded: [
+    "This address was used already, or has expired. Log in with your account, or with the keys of the first start.",
+    "Diese Adresse wurde schon benutzt oder ist abgelaufen. Nutzen Sie Ihr Konto oder die Schlüssel des ersten Starts.",
+  ],
+});
+
+const FIELDS = [
+  { name: "company", label: "setUpCompany", autocomplete: "organization" },
+  { name: "username", label: "setUpName", autocomplete: "username" },
+  { name: "password", label: "setUpPassword", autocomplete: "new-password", isSecret: true },
+];
+
+/**
+ * Returns the page.
+ * @param {string} token
+ * @param {() => unknown} loggedIn
+ * @param {(options: {error: string}) => void} showLogin
+ */
+export function firstRunPage(token, loggedIn, showLogin) {
+  const send = async (/** @type {Record<string, string>} */ { company, username, password }) => {
+    try {
+      const { login } = await call("POST", "/apiaccess/setup", { token, username, password });
+      await logIn(login, password);
+    } catch (/** @type {any} */ error) {
+      if (error.status === 410) return showLogin({ error: t("setUpEnded") });
+      throw error.status === 400 ? new Error(error.message) : error;
+    }
+    // The account exists, and the page “Brand” can set the name later.
+    await call("POST", "/brands", { name: company }).then(refreshSession, () => {});
+    return loggedIn();
+  };
+  const page = element("main", { class: "login" });
+  const form = formOf(FIELDS, {}, "wrongPassword", send, "setUpAction");
+  showStep(page, t("setUpTitle"), element("p", { class: "soft login-hint" }, t("setUpText")), form);
+  return page;
+}
