@@ -158,15 +158,17 @@ impl Host {
             true => format!("{scheme}://localhost:{}", address.port()),
             false => format!("{scheme}://{address}"),
         };
-        let (http, https) = (self.addresses.http, self.addresses.https);
-        let base = context
-            .config
-            .external_url
-            .clone()
-            .or_else(|| Some(local("http", http?)));
+        // Another machine may send a password only with TLS.
+        let http = self
+            .addresses
+            .http
+            .filter(|http| http.ip().is_loopback() || self.addresses.https.is_none());
+        let own = http
+            .map(|http| local("http", http))
+            .or_else(|| Some(local("https", self.addresses.https?)));
         Some(format!(
             "{}/#setup={token}",
-            base.or_else(|| Some(local("https", https?)))?
+            context.config.external_url.clone().or(own)?
         ))
     }
 

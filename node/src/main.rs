@@ -44,7 +44,7 @@ fn serve(mut config: Config) -> Result<(), String> {
     cli::raise_open_files(&mut config);
     let mut manager = ServiceManager::start();
     let node = Host::start(config, cli::print_first)?;
-    cli::print_first_upload(&node);
+    cli::print_next_steps(&node);
     node.announce();
     manager.ready();
     while !signals.is_stopping() {

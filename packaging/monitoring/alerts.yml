@@ -314,9 +314,18 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value }} jobs on {{ $labels.instance }} are stopped because their owner has lost a right"
-          description: The log of the node has each job. Ask its association to take it over, or to disable it.
+          summary: "{{ $value }} jobs on {{ $labels.instance }} have stopped, although no user has disabled them"
+          description: Run "filegridctl jobs" for the causes. Ask the association to take a job over, or to disable it.
           runbook_url: file:///usr/share/doc/filegrid/docs/api/owners.md#stopped-jobs
+
+      - alert: FilegridJobsStuck
+        expr: filegrid_jobs_stuck > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} jobs on {{ $labels.instance }} have been failing for long"
+          description: Run "filegridctl jobs", which has the cause and the remedy of each job.
+          runbook_url: file:///usr/share/doc/filegrid/docs/api/jobs.md
 
       - alert: FilegridFlowStuck
         expr: filegrid_flows_stuck > 0

@@ -45,6 +45,7 @@ tests:
       - {series: 'filegrid_flow_jobs_blocked{instance="a"}', values: 0x1500}
       - {series: 'filegrid_flows_stuck{instance="a"}', values: 0x1500}
       - {series: 'filegrid_jobs_stopped{instance="a"}', values: 0x1500}
+      - {series: 'filegrid_jobs_stuck{instance="a"}', values: 0x1500}
       - {series: 'filegrid_certificate_expiry_timestamp_seconds{instance="a",file="c"}', values: 5e6x1500}
     promql_expr_test:
       - expr: ALERTS
@@ -90,6 +91,7 @@ tests:
       - {series: 'filegrid_flow_jobs_blocked{instance="a"}', values: 0x190 2x10}
       - {series: 'filegrid_flows_stuck{instance="a"}', values: 0x190 1x10}
       - {series: 'filegrid_jobs_stopped{instance="a"}', values: 0x190 1x10}
+      - {series: 'filegrid_jobs_stuck{instance="a"}', values: 0x190 1x10}
       - {series: 'filegrid_certificate_expiry_timestamp_seconds{instance="a",file="c"}', values: 1e6x200}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
@@ -111,6 +113,7 @@ tests:
           - {labels: '{alertname="FilegridFlowStuck"}', value: 1}
           - {labels: '{alertname="FilegridHistoryDropped"}', value: 1}
           - {labels: '{alertname="FilegridJobsStopped"}', value: 1}
+          - {labels: '{alertname="FilegridJobsStuck"}', value: 1}
           - {labels: '{alertname="FilegridLoginsBlocked"}', value: 1}
           - {labels: '{alertname="FilegridMirrorBacklog"}', value: 1}
           - {labels: '{alertname="FilegridMirrorConflicts"}', value: 1}

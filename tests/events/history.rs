@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use crate::events::hook::{self, Hook};
 
 /// Returns the events of all pages.
-fn search_as(server: &Server, token: &str, query: &str) -> Vec<Value> {
+pub(super) fn search_as(server: &Server, token: &str, query: &str) -> Vec<Value> {
     let (mut events, mut cursor) = (Vec::new(), String::new());
     loop {
         let page = server.request(
@@ -34,20 +34,20 @@ fn search_as(server: &Server, token: &str, query: &str) -> Vec<Value> {
     }
 }
 
-fn search(server: &Server, query: &str) -> Vec<Value> {
+pub(super) fn search(server: &Server, query: &str) -> Vec<Value> {
     search_as(server, &server.token, query)
 }
 
 /// Waits until a search has a number of events.
 #[track_caller]
-fn wait_for(server: &Server, query: &str, count: usize) -> Vec<Value> {
+pub(super) fn wait_for(server: &Server, query: &str, count: usize) -> Vec<Value> {
     poll(|| search(server, query).len() >= count);
     let events = search(server, query);
     assert_eq!(events.len(), count, "{events:#?}");
     events
 }
 
-fn lines(events: &[Value]) -> Vec<String> {
+pub(super) fn lines(events: &[Value]) -> Vec<String> {
     let line = |event: &Value| {
         format!(
             "{} {}",
@@ -450,6 +450,7 @@ fn invalid_searches_and_expectations_are_refused() {
         ("minFiles", json!(0)),
         ("paths", json!(["["])),
         ("on", json!("upload")),
+        ("holidays", json!(["02-30"])),
     ] {
         let mut settings = json!({"schedule": "0 6 * * *"});
         settings[field] = value;

@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 
 use filegrid_base::clock;
 use filegrid_harness::process::{Running, assert_success, run, spawn};
-use filegrid_harness::receiver::Receiver;
+use filegrid_harness::receiver::{Receiver, Reply};
 use filegrid_harness::signal::{self, Signal};
 use filegrid_harness::{Server, poll, poll_eq};
 use serde_json::{Value, json};
@@ -411,5 +411,71 @@ fn invitations_and_resets_are_mailed_and_a_request_reveals_no_account() {
     assert_eq!(
         mails.mail(2)["headers"]["subject"],
         "[filegrid] Choose the password of your account"
+    );
+}
+
+#[test]
+#[ignore = "needs python3, python:aiosmtpd"]
+fn a_closed_mailbox_is_reported_and_the_others_get_the_mail() {
+    let mails = MailServer::start("plain");
+    let server = mails.node();
+    let hook = Hook::create_for(
+        &server,
+        "mailto:gone@example.com,ops@example.com",
+        json!({"types": ["file.created"]}),
+    );
+    server.put("/a", b"1");
+    assert_eq!(mails.mail(0)["recipients"], json!(["ops@example.com"]));
+    poll_eq!(hook.show(&server)["status"]["health"]["state"], "blocked");
+    assert!(
+        hook.show(&server)["status"]["health"]["cause"]
+            .to_string()
+            .contains("gone@example.com")
+    );
+}
+
+#[test]
+#[ignore = "needs python3, python:aiosmtpd, openssl"]
+fn a_token_replaces_the_password_and_a_refused_one_is_not_kept() {
+    let mails = MailServer::start("starttls");
+    let count = std::sync::atomic::AtomicUsize::new(0);
+    let issuer = Receiver::start_with(move |_, _| {
+        let is_first = count.fetch_add(1, std::sync::atomic::Ordering::Relaxed) == 0;
+        let token = if is_first { "first" } else { "second" };
+        Reply::Json(json!({"access_token": token, "expires_in": 3600}))
+    });
+    let mut server = Server::start_with(&[
+        (
+            "smtp_url",
+            &format!(
+                "smtp://files%40example.com:s3cret@127.0.0.1:{}?tls=required",
+                mails.port
+            ),
+        ),
+        (
+            "smtp_oauth_url",
+            &format!("{}?client_id=files&scope=mail", issuer.url()),
+        ),
+        ("smtp_from", "files@example.com"),
+        (
+            "outbound_ca",
+            mails.directory.path().join("certificate.pem").to_str().unwrap(),
+        ),
+        ("mail_domains", "example.com"),
+    ]);
+    server.allow_log("webhook");
+    let hook = Hook::create_for(&server, TO, json!({}));
+    assert!(hook.call(&server, "POST", "/test", &Value::Null)["error"].is_string());
+    for _ in 0..2 {
+        assert_eq!(
+            hook.call(&server, "POST", "/test", &Value::Null)["error"],
+            Value::Null
+        );
+    }
+    let requests = issuer.attempts();
+    assert_eq!((requests.len(), mails.mails().len()), (2, 2));
+    assert_eq!(
+        requests[1].body,
+        b"grant_type=client_credentials&client_id=files&scope=mail&client_secret=s3cret"
     );
 }

@@ -1,10 +1,12 @@
 """Mail server on loopback that writes each mail as a line of JSON: mail_server.py DIRECTORY MODE.
 
 MODE is plain, starttls or implicit; the last two need a login. The file `port` gets the port. While the file `refuse`
-exists, each mail is written and then refused. While `linger` exists, QUIT gets no reply.
+exists, each mail is written and then refused. While `linger` exists, QUIT gets no reply. The mailbox `gone` is
+refused, and XOAUTH2 accepts the token `second`.
 """
 
 import asyncio
+import base64
 import email
 import email.policy
 import json
@@ -18,6 +20,16 @@ directory, mode = Path(sys.argv[1]), sys.argv[2]
 
 
 class Handler:
+    async def handle_RCPT(self, _server, _session, envelope, address, _options):  # noqa: N802
+        if address.startswith("gone@"):
+            return "550 no such mailbox"
+        envelope.rcpt_tos.append(address)
+        return "250 OK"
+
+    async def auth_XOAUTH2(self, _server, arguments):  # noqa: N802
+        expected = b"user=files@example.com\x01auth=Bearer second\x01\x01"
+        return AuthResult(success=base64.b64decode(arguments[1]) == expected, handled=False)
+
     async def handle_DATA(self, server, _session, envelope):  # noqa: N802
         mail = email.message_from_bytes(envelope.content, policy=email.policy.default)
         is_refused = (directory / "refuse").exists()

@@ -1,6 +1,7 @@
 //! Black-box tests of the logins of people, and of the rights that they can be given.
 
 mod certificates;
+mod first_run;
 mod folders;
 mod folders_model;
 mod guards;
@@ -10,6 +11,7 @@ mod owners;
 mod people;
 mod providers;
 mod restrictions;
+mod search;
 mod second_factor;
 mod self_service;
 

@@ -26,6 +26,7 @@ const WITHOUT_FILES: &str = "
     GET /apiaccess/oidc/{id}/logout
     POST /apiaccess/reset
     POST /apiaccess/password
+    POST /apiaccess/setup
     POST /providers/{id}/keep-accounts
     POST /ftpaccounts/id/{id}/invitation
     GET /ftpaccounts/id/{id}/passwords
@@ -61,6 +62,7 @@ const WITHOUT_FILES: &str = "
     GET PATCH /ftpaccounts
     GET /ftpaccounts/list
     GET /ftpaccounts/usage
+    GET /ftpaccounts/search
     GET DELETE /ftpaccounts/id/{id}
     DELETE /api/links/{id}
     GET /uploads
@@ -113,6 +115,10 @@ const WITHOUT_FILES: &str = "
     GET /admin/failures
     GET /history
     GET /admin/history
+    GET /traffic
+    GET /admin/traffic
+    GET /jobs
+    GET /admin/jobs
     GET POST /admin/operators
     GET DELETE /admin/operators/{name}
     WebDAV OPTIONS

@@ -1,11 +1,13 @@
 // Looks at a node whose disk is too full for uploads, names it, and takes it out of service. Also looks at a cluster.
 
 import assert from "node:assert";
-import { HOSTILE, act, checkState, press, upload } from "./browser.mjs";
+import { HOSTILE, checkState, press, upload } from "./browser.mjs";
 import { GERMAN_PHONE, TABLET, addCustomer, admin, checkViews, follow, openConsole } from "./console_steps.mjs";
 import { restUrl, rowWith, see, submit, visit } from "./console_steps.mjs";
 
 const ALL_IS_WELL = "Nothing needs your attention.";
+
+const card = (page, hasText) => page.locator(".machines .tile").filter({ hasText });
 
 /** With several nodes, the form of a new association names those that are in service, the emptiest one first. */
 async function checkChoiceOfHome(page) {
@@ -24,20 +26,21 @@ async function checkChoiceOfHome(page) {
  */
 export async function checkCluster(browser) {
   const page = await openConsole(browser);
-  for (const name of ["berlin-1", "berlin-2"]) {
-    const row = rowWith(page, name).filter({ hasText: /\d [GMT]B free/ });
-    await row.filter({ hasText: "60 days left" }).filter({ hasText: "2 of 2" }).waitFor();
-  }
+  for (const name of ["berlin-1", "berlin-2"]) await see(card(page, name), /\d [GMT]B free/);
+  await see(page, "Every file has 2 copies");
   await see(page, ALL_IS_WELL);
   await checkState(page, "console with two nodes");
   await checkChoiceOfHome(page);
 
   await visit(page, "Overview");
-  await act(page, "berlin-2", "Take out of service");
+  await follow(card(page, "berlin-2"), "berlin-2");
+  await see(page, "60 days left");
+  await see(page, "2 of 2");
+  await press(page, "Take out of service");
   // All processes of this test share one machine.
   await see(page.getByRole("dialog"), "would lose its last running replica in sync");
   await press(page.getByRole("dialog"), "Take out of service");
-  await see(rowWith(page, "berlin-2"), "Out of service");
+  await see(page.locator(".facts"), "Out of service");
   await visit(page, "Associations");
   await press(page, "New association");
   await submit(page, { Name: "Initech" }, "Create");
@@ -50,10 +53,10 @@ export async function checkCluster(browser) {
  */
 export async function checkOutage(browser) {
   const page = await openConsole(browser);
-  await see(page, "berlin-2: the node has no contact with the cluster.");
-  await rowWith(page, "berlin-1").filter({ hasText: "1 of 2" }).waitFor();
+  await see(page, "The node has no contact with the cluster.");
+  await see(page, "no machine may fail");
   await checkState(page, "console with a silent node");
-  await page.getByRole("link", { name: "berlin-2", exact: true }).click();
+  await follow(card(page, "berlin-2"), "berlin-2");
   await rowWith(page, "berlin-1").filter({ hasText: "its node is down" }).waitFor();
   await checkState(page, "console with the copies of a silent node");
   await visit(page, "Overview");
@@ -68,21 +71,21 @@ export async function checkNodes(browser) {
   await assert.rejects(upload(restUrl, token, [{ path: "/", name: "a.txt", bytes: 1 }]), /507/);
   const [status] = (await admin("GET", "/status")).items;
   const page = await openConsole(browser);
-  await see(page.locator(".banner.bad"), "the disk is nearly full, so uploads are refused");
-  await rowWith(page, status.version).filter({ hasText: /\d [GMT]B free/ }).waitFor();
+  await see(page.locator(".troubles .bad"), "the disk is nearly full, so uploads are refused");
+  await see(card(page, status.hostName), /\d [GMT]B free/);
   assert.equal(await page.getByText(ALL_IS_WELL).or(page.getByText("In service")).count(), 0);
   await checkState(page, "console with a full disk");
 
-  await act(page, status.hostName, "Rename");
+  await follow(card(page, status.hostName), status.hostName);
+  await press(page, "Rename");
   await submit(page, { Name: HOSTILE }, "Save");
   await see(page.locator(".banner.bad"), HOSTILE);
-  await act(page, HOSTILE, "Take out of service");
+  await press(page, "Take out of service");
   await press(page.getByRole("dialog"), "Take out of service");
-  await see(rowWith(page, HOSTILE), "Out of service");
-  await act(page, HOSTILE, "Return to service");
-  await page.getByText("Out of service").waitFor({ state: "detached" });
+  await see(page.locator(".facts"), "Out of service");
+  await press(page, "Return to service");
+  await page.locator(".facts").getByText("Out of service").waitFor({ state: "detached" });
 
-  await follow(page, HOSTILE);
   await see(page, "Refuses uploads below");
   await page.getByRole("img", { name: "Traffic by minute" }).waitFor();
   await rowWith(page, status.certificates[0].name).waitFor();

@@ -35,7 +35,16 @@ async function settles(read, expected) {
 
 /** Returns the names in the root that curl lists by FTP, or null if the login is refused. */
 function listByFtp(login, password) {
-  const parameters = ["-q", "-fsS", "--noproxy", "*", "-l", "-u", `${login}:${password}`, `ftp://127.0.0.1:${ftpPort}/`];
+  const parameters = [
+    "-q",
+    "-fsS",
+    "--noproxy",
+    "*",
+    "-l",
+    "-u",
+    `${login}:${password}`,
+    `ftp://127.0.0.1:${ftpPort}/`,
+  ];
   return new Promise((resolve) => {
     execFile("curl", parameters, (error, stdout) => resolve(error ? null : stdout.split(/\s+/).filter(Boolean)));
   });
@@ -54,7 +63,9 @@ function inPage(page, method, route, body) {
 await withBrowser(async (browser) => {
   const { issuer, register } = await startProvider(people);
   const provider = await register(`${home}/providers`, token, { rules: RULES });
-  const open = await startProxy(browser, ({ origin }) => (origin === EXTERNAL_URL ? other : origin === issuer && issuer));
+  const open = await startProxy(browser, ({ origin }) =>
+    origin === EXTERNAL_URL ? other : origin === issuer && issuer,
+  );
   const signedOn = async (id) => {
     const page = await open();
     await page.goto(EXTERNAL_URL);
@@ -159,7 +170,8 @@ await withBrowser(async (browser) => {
   await expectWorking();
   assert.equal(await inPage(married, "GET", "/me"), 401);
   await (await signedOn("7")).getByText("disabled").waitFor();
-  const stopped = async () => (await admin("GET", "/history?types=job.stopped")).items.map(({ data }) => data.description);
+  const stopped = async () =>
+    (await admin("GET", "/history?types=job.stopped")).items.map(({ data }) => data.description);
   await settles(stopped, ["Orders"]);
   await admin("POST", `${account}/dependents/take-over`, {});
   await admin("DELETE", account);

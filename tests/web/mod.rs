@@ -4,6 +4,7 @@ mod console;
 mod files;
 mod logins;
 mod manage;
+mod overview;
 
 use std::path::Path;
 use std::process::Command;

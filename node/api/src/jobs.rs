@@ -11,7 +11,7 @@ use filegrid_common::registry::{Registry, Resource, ResourceKind, Webhook};
 use filegrid_http::exchange::Exchange;
 use filegrid_jobs::{JobHealth, JobState};
 use filegrid_tree::AssociationId;
-use serde::Serialize;
+use serde::{Deserialize as _, Serialize};
 use serde_json::Value;
 use uuid::Uuid;
 
@@ -56,6 +56,9 @@ pub struct JobOverview {
     /// Its root directory in the tree.
     #[serde(skip)]
     pub root: String,
+    /// Patterns of the files that it concerns, from its root.
+    #[serde(skip)]
+    pub paths: Vec<String>,
     /// True if its owner has lost a right.
     #[serde(skip)]
     pub has_lost_owner: bool,
@@ -100,8 +103,22 @@ impl<'r> Job<'r> {
         }
     }
 
+    /// Returns the scope of those who manage the job's kind.
+    pub(crate) fn scope(self) -> Scope {
+        match self {
+            Self::Webhook(_) => Scope::WebhookManage,
+            Self::Resource(resource) => match resource.kind {
+                ResourceKind::Flow => Scope::FlowManage,
+                ResourceKind::Expectation => Scope::ExpectationManage,
+                ResourceKind::Mirror => Scope::MirrorManage,
+                ResourceKind::Retention => Scope::RetentionManage,
+                _ => Scope::TargetManage,
+            },
+        }
+    }
+
     /// Returns the text by which people know the job, also if it has no description.
-    fn label(self) -> String {
+    pub(crate) fn label(self) -> String {
         let description = self.description();
         match self {
             _ if !description.is_empty() => description,
@@ -113,13 +130,49 @@ impl<'r> Job<'r> {
                 .collect::<Vec<_>>()
                 .join("/"),
             Self::Resource(resource) => {
-                let settings: Value = serde_json::from_str(&resource.settings).unwrap_or_default();
+                let settings = settings_of(resource);
                 let path = ["/from/path", "/path", "/paths/0"]
                     .into_iter()
                     .find_map(|field| settings.pointer(field)?.as_str());
                 path.unwrap_or_default().to_owned()
             }
         }
+    }
+
+    /// Returns the patterns of the local files that the job concerns.
+    fn paths(self) -> Vec<String> {
+        let Self::Resource(resource) = self else {
+            return Vec::new();
+        };
+        let settings = settings_of(resource);
+        let places = match resource.kind {
+            ResourceKind::Flow => vec![settings.get("from"), settings.get("to")],
+            ResourceKind::Mirror | ResourceKind::Retention => vec![Some(&settings)],
+            ResourceKind::Expectation => {
+                let paths = settings
+                    .get("paths")
+                    .and_then(|paths| Vec::deserialize(paths).ok());
+                return paths
+                    .filter(|paths| !paths.is_empty())
+                    .unwrap_or_else(|| vec!["**".to_owned()]);
+            }
+            _ => Vec::new(),
+        };
+        let is_local = |place: &&Value| {
+            resource.kind != ResourceKind::Flow || place.get("target").is_none_or(Value::is_null)
+        };
+        let pattern = |place: &Value| {
+            Some(format!(
+                "{}/**",
+                place.get("path")?.as_str()?.trim_end_matches('/')
+            ))
+        };
+        places
+            .into_iter()
+            .flatten()
+            .filter(is_local)
+            .filter_map(pattern)
+            .collect()
     }
 
     /// Returns what the owner lacks; `None` if the job does not stop for that reason.
@@ -133,9 +186,16 @@ impl<'r> Job<'r> {
     }
 }
 
+fn settings_of(resource: &Resource) -> Value {
+    serde_json::from_str(&resource.settings).unwrap_or_default()
+}
+
 pub(crate) fn description_of(resource: &Resource) -> String {
-    let settings: serde_json::Value = serde_json::from_str(&resource.settings).unwrap_or_default();
-    let field = if matches!(resource.kind, ResourceKind::Provider | ResourceKind::Target) {
+    let settings = settings_of(resource);
+    let field = if matches!(
+        resource.kind,
+        ResourceKind::Provider | ResourceKind::Target | ResourceKind::Key
+    ) {
         "name"
     } else {
         "description"
@@ -157,7 +217,7 @@ impl Engines {
         }
     }
 
-    /// Returns the result of the last test of a target, unless a job has used the target with success since.
+    /// Returns the health of a target, by its last test and by the flows and mirrors that use it.
     fn target_health(&self, target: &Resource) -> Result<JobHealth, Error> {
         let registry = self.lifecycle.context.registrar.current();
         if !target.enabled {
@@ -170,15 +230,28 @@ impl Engines {
             return Ok(JobHealth::stopped(reason));
         }
         let (mut last_success_at, mut failure) = (None, None);
-        for user in registry
-            .resources_of(target.association, ResourceKind::Flow)
-            .filter(|flow| flow.uses.contains(&target.id))
+        let users = [ResourceKind::Flow, ResourceKind::Mirror]
+            .map(|kind| registry.resources_of(target.association, kind));
+        for user in users
+            .into_iter()
+            .flatten()
+            .filter(|user| user.uses.contains(&target.id))
         {
-            last_success_at = last_success_at.max(
-                self.lifecycle
-                    .health(user)?
-                    .and_then(|health| health.last_success_at),
-            );
+            let Ok(Some(health)) = self.lifecycle.health(user) else {
+                continue;
+            };
+            last_success_at = last_success_at.max(health.last_success_at);
+            let fetches = settings_of(user)
+                .pointer("/from/target")
+                .is_some_and(Value::is_string);
+            let remote_stage = if fetches { "fetch" } else { "deliver" };
+            if health.state == JobState::Failing
+                && health.stage.as_ref().is_none_or(|stage| stage == remote_stage)
+            {
+                // The cause may name files that the readers of the target do not see.
+                let cause = format!("a {} cannot use it", user.kind.name());
+                failure = health.failing_since.map(|since| (since, cause));
+            }
         }
         match self.targets.last_test(target) {
             Some((time_ms, None)) => last_success_at = last_success_at.max(Some(time_ms)),
@@ -188,8 +261,7 @@ impl Engines {
             _ => {}
         }
         let health = failure.map_or_else(JobHealth::default, |(time_ms, cause)| {
-            JobHealth::fault(JobState::Failing, cause, "correct the target, and test it again")
-                .since(Some(time_ms))
+            JobHealth::fault(JobState::Failing, cause, "repair the target, and test it").since(Some(time_ms))
         });
         // Only the jobs that use a target can be stuck.
         Ok(JobHealth {
@@ -206,16 +278,28 @@ impl Engines {
         job: Job<'_>,
     ) -> Result<JobOverview, Error> {
         let (id, kind, _, root, _) = job.facts();
-        let (health, next_deadline) = match job {
-            Job::Webhook(_) => (self.webhooks.health(association, id)?, None),
-            Job::Resource(resource) => {
-                let status = (resource.kind == ResourceKind::Expectation)
-                    .then(|| self.lifecycle.expectations.status(resource));
-                (
-                    self.health(resource)?.unwrap_or_default(),
-                    status.transpose()?.and_then(|status| status.next_deadline),
-                )
-            }
+        let health = match job {
+            Job::Webhook(_) => self.webhooks.health(association, id),
+            Job::Resource(resource) => self.health(resource).map(Option::unwrap_or_default),
+        };
+        let health = match health {
+            Err(error @ Error::NotFound(_)) => return Err(error),
+            // One such job must not hide the others.
+            Err(_) => JobHealth::fault(
+                JobState::Failing,
+                "the node cannot read its state",
+                "ask the operator to read the log",
+            ),
+            Ok(health) => health,
+        };
+        let next_deadline = match job {
+            Job::Resource(resource) if resource.kind == ResourceKind::Expectation => self
+                .lifecycle
+                .expectations
+                .status(resource)
+                .ok()
+                .and_then(|status| status.next_deadline),
+            _ => None,
         };
         Ok(JobOverview {
             kind,
@@ -228,11 +312,8 @@ impl Engines {
             next_deadline,
             association_key: None,
             root: root.to_owned(),
-            scope: job
-                .needed_scopes()?
-                .first()
-                .copied()
-                .ok_or_else(|| internal("a job needs no scope"))?,
+            paths: job.paths(),
+            scope: job.scope(),
         })
     }
 
@@ -268,6 +349,7 @@ impl Engines {
             next_deadline: None,
             association_key: None,
             root: "/".to_owned(),
+            paths: Vec::new(),
             has_lost_owner: false,
             scope: Scope::MirrorManage,
         }));

@@ -9,7 +9,7 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use filegrid_auth::RegistryCache;
 use filegrid_base::clock;
@@ -23,6 +23,8 @@ use tokio::time::timeout;
 
 use crate::{JobKey, JobKind};
 
+/// Time after a failed run for which a job counts as failing, although it runs again.
+const STEADY_AFTER: Duration = Duration::from_secs(120);
 /// Age at which an active job reads its settings again: API users expire without a change.
 const SETTINGS_MAX_AGE_MS: i64 = 100;
 /// Interval at which a suspended job checks the contact. The supervisor may have missed a short loss.
@@ -78,6 +80,8 @@ struct Control<K: JobKind> {
     mailbox: VecDeque<Signal<K>>,
     is_closed: bool,
     has_failed: bool,
+    /// End of the last run that has failed for a lasting reason.
+    failed_at: Option<Instant>,
     last_error: String,
 }
 
@@ -120,6 +124,7 @@ impl<K: JobKind> Job<K> {
                 mailbox: VecDeque::new(),
                 is_closed: false,
                 has_failed: false,
+                failed_at: None,
                 last_error: String::new(),
             }),
             registry: Arc::clone(registry),
@@ -251,6 +256,15 @@ impl<K: JobKind> Job<K> {
         self.control.lock().has_failed
     }
 
+    /// Returns true if the last run has failed, and the present one has not lasted long enough to be trusted.
+    pub(crate) fn is_unsteady(&self) -> bool {
+        let control = self.control.lock();
+        control.has_failed
+            || control
+                .failed_at
+                .is_some_and(|time| clock::monotonic() < time + STEADY_AFTER)
+    }
+
     /// Waits until the job may run. Returns false if it is over.
     pub(crate) async fn wait_for_right(&self) -> bool {
         let is_decided = |control: &Control<K>| control.is_over() || control.right == Right::Held;
@@ -267,6 +281,9 @@ impl<K: JobKind> Job<K> {
     ) -> Option<Result<(), Error>> {
         let settings = {
             let mut control = self.control();
+            if control.has_new_settings {
+                control.failed_at = None;
+            }
             (control.has_new_settings, control.has_failed) = (false, false);
             control.settings.clone()?
         };
@@ -282,7 +299,10 @@ impl<K: JobKind> Job<K> {
         let mut control = self.control.lock();
         match &result {
             Some(Ok(())) => return result,
-            Some(Err(_)) => (control.has_failed, *self.status()) = (true, K::Status::default()),
+            Some(Err(error)) => {
+                (control.has_failed, *self.status()) = (true, K::Status::default());
+                control.failed_at = needs_report(error).then(clock::monotonic);
+            }
             None => {}
         }
         // Clients must not wait for the next run.

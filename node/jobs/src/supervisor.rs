@@ -142,7 +142,7 @@ impl<K: JobKind> Supervisor<K> {
                 last_success_at: health.last_success_at,
                 ..JobHealth::default()
             };
-        } else if !health.has_fault() && jobs.iter().flatten().any(|job| job.has_failed()) {
+        } else if !health.has_fault() && jobs.iter().flatten().any(|job| job.is_unsteady()) {
             // The error may name paths of the node.
             health = JobHealth::fault(
                 JobState::Failing,

@@ -3,11 +3,12 @@
 //! The home node of an association creates its root, and deletes its files before the registry forgets it.
 
 use std::collections::BTreeSet;
+use std::ops::ControlFlow;
 use std::time::Duration;
 
 use filegrid_base::error::Error;
 use filegrid_common::registry::{Registry, RegistryCommand};
-use filegrid_store::{Committer, Submission};
+use filegrid_store::{Committer, Consumer, Submission};
 use filegrid_tree::{AssociationId, Command, Protocol, TreePath};
 
 use super::Background;
@@ -74,6 +75,7 @@ async fn delete(shard: &Background, key: AssociationId, log: u8, committer: &Com
     // The cluster rejects changes of an association that it does not know.
     shard.context.cluster.catch_up(log).await?;
     committer.remove_all_events(key).await?;
+    remove_summaries(shard, key).await?;
     let is_deleted = |association: AssociationId, _: i64| association == key;
     while committer.end_upload_resources(&is_deleted).await? {}
     let command = RegistryCommand::DeleteAssociation { key };
@@ -82,5 +84,20 @@ async fn delete(shard: &Background, key: AssociationId, log: u8, committer: &Com
         Err(error) => return Err(error),
     }
     tracing::info!(association = %key, "deleted an association with its files");
+    Ok(())
+}
+
+/// Removes the hourly sums and the health of jobs, which a new association with the same key must not inherit.
+async fn remove_summaries(shard: &Background, key: AssociationId) -> Result<(), Error> {
+    let (log, mut rows) = (shard.store.event_log(), Vec::new());
+    for (first, end) in [Consumer::Traffic, Consumer::JobHealth].map(|kind| kind.range_of(key)) {
+        log.view().scan(&first, &end, &mut |row, _| {
+            rows.push((row.to_vec(), None));
+            ControlFlow::Continue(())
+        })?;
+    }
+    if !rows.is_empty() {
+        log.write(key, rows).await?;
+    }
     Ok(())
 }

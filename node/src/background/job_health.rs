@@ -36,7 +36,13 @@ pub(super) async fn watch(shard: &Background) -> Result<(), Error> {
         );
         let mut result = Ok(());
         for association in own_associations(shard, &registry) {
-            let jobs = engines.jobs(association).await?;
+            let jobs = match engines.jobs(association).await {
+                Ok(jobs) => jobs,
+                Err(error) => {
+                    result = Err(error);
+                    continue;
+                }
+            };
             for job in &jobs {
                 counts.stopped += u64::from(job.health.state == JobState::Stopped);
                 counts.stuck += u64::from(job.is_stuck);
@@ -124,6 +130,7 @@ fn encode_events(association: AssociationId, job: &JobOverview, records: &mut Ve
         description,
         health,
         root,
+        paths,
         ..
     } = job;
     let reason = health.cause.as_deref().unwrap_or_default();
@@ -147,14 +154,14 @@ fn encode_events(association: AssociationId, job: &JobOverview, records: &mut Ve
         event,
         json!({
             "kind": kind, "id": id, "description": description, "summary": summary,
-            "reason": health.cause, "remedy": health.remedy, "failingSince": health.failing_since,
+            "reason": health.cause, "remedy": health.remedy, "failingSince": health.failing_since, "paths": paths,
         }),
     );
     // A flow that disables itself has this event already.
     if *kind == "flow" && job.has_lost_owner {
         add(
             ActivityKind::FlowStopped,
-            json!({"flow": id, "description": description, "reason": reason}),
+            json!({"flow": id, "description": description, "reason": reason, "paths": paths}),
         );
     }
 }

@@ -44,7 +44,8 @@ pub(super) async fn count(shard: &Background) -> Result<(), Error> {
             while lag - counter.lag() < WRITE_MAX_COUNT && counter.step()? {
                 slice.renew(Party::Association(association)).await;
             }
-            result = result.and(counter.store().await);
+            let stored = counter.store().await;
+            result = result.and(stored.inspect(|()| tracing::debug!(%association, "stored hourly sums")));
         }
         waiting_since = still_waiting;
         *pause = (10 * (clock::monotonic() - begun)).clamp(2 * SECOND, MINUTE);

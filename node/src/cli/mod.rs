@@ -173,10 +173,9 @@ fn print_keys(keys: &UserKeys) {
     println!("SecretKey: {}", keys.secret_key);
 }
 
-/// Prints the next steps after the first start: an address for a browser, and two commands to paste.
-///
-/// The file is on every Linux system, so the commands work in any directory.
-pub fn print_first_upload(node: &Host) {
+/// Prints the next steps after the first start: two commands to paste, and an address for a browser.
+pub fn print_next_steps(node: &Host) {
+    print_first_upload(node);
     if let Some(url) = node.setup_url() {
         // A closed standard output must not end the node.
         let _ = writeln!(
@@ -184,6 +183,10 @@ pub fn print_first_upload(node: &Host) {
             "Open this address in a browser to create the administrator: {url}"
         );
     }
+}
+
+/// Prints an upload and a download. Their file is on every Linux system, so they work in any directory.
+fn print_first_upload(node: &Host) {
     let (Some(first), Some(http)) = (&node.first, node.addresses.http) else {
         return;
     };

@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 
 use filegrid_harness::ftp::{self, Ftp, NAME};
 use filegrid_harness::process::{Running, assert_success, run, spawn};
-use filegrid_harness::{Server, built_programs, poll, poll_eq, until};
+use filegrid_harness::{Patience, Server, built_programs, poll, poll_eq, until};
 use serde_json::{Value, json};
 
 use super::Cluster;
@@ -53,6 +53,28 @@ fn the_history_follows_a_move_and_a_failover() {
     });
     assert_eq!(types(node, &own), before);
     assert_eq!(types(node, "types=object.created"), ["object.created"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn stored_sums_count_each_file_once_after_a_move_and_a_failover() {
+    let mut cluster = Cluster::replicated(2, &[("log", "info,filegrid::background::traffic=debug")]);
+    let uploads = |node: &Server| get_json(node, "/traffic?by=")["items"][0]["uploads"].take();
+    until(200, || cluster.nodes[0].upload(&[("f", "a", b"1")], None));
+    // The first count is stored after a minute.
+    Patience::CLUSTER.poll(|| {
+        cluster.nodes[0]
+            .log()
+            .contains("stored hourly sums")
+            .then_some(())
+            .ok_or("no sums")
+    });
+    cluster.nodes[0].put("/b", b"1");
+    cluster.move_to(1);
+    until(200, || cluster.nodes[0].upload(&[("f", "c", b"1")], None));
+    assert_eq!(uploads(&cluster.nodes[0]), 3);
+    cluster.kill(1);
+    assert_eq!(uploads(&cluster.nodes[0]), 3);
 }
 
 #[test]

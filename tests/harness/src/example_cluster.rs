@@ -39,6 +39,11 @@ impl ExampleCluster {
         example
     }
 
+    /// Returns the process ID of the script, whose children are the members and nodes.
+    pub fn pid(&self) -> u32 {
+        self.child.id()
+    }
+
     /// Returns the printed values of a name, one for each node.
     pub fn all(&self, name: &str) -> Vec<&str> {
         let head = format!("  {name}: ");

@@ -25,7 +25,13 @@ impl WallClock {
     pub fn set_offset(&self, days: i64) {
         let fresh = self.0.path().join("fresh");
         std::fs::write(&fresh, format!("{days:+}d\n")).unwrap();
-        std::fs::rename(fresh, self.0.path().join("offset")).unwrap();
+        std::fs::rename(fresh, self.file()).unwrap();
+    }
+
+    /// Returns the file with the difference, such as `-3d`, for a script that sets the clock.
+    #[must_use]
+    pub fn file(&self) -> PathBuf {
+        self.0.path().join("offset")
     }
 
     /// Makes a process use this clock.
@@ -33,7 +39,7 @@ impl WallClock {
         let directories = std::fs::read_dir("/usr/lib").unwrap().flatten();
         let mut paths = directories.map(|directory| directory.path().join("faketime/libfaketimeMT.so.1"));
         command.env("LD_PRELOAD", paths.find(|path| path.exists()).unwrap());
-        command.env("FAKETIME_TIMESTAMP_FILE", self.0.path().join("offset"));
+        command.env("FAKETIME_TIMESTAMP_FILE", self.file());
         for name in [
             "FAKETIME_CACHE_DURATION",
             "FAKETIME_DONT_FAKE_MONOTONIC",

@@ -23,6 +23,8 @@ pub enum Reply {
     Status(u16),
     /// This status with a header field.
     Field(u16, &'static str, String),
+    /// Status 200 with this body.
+    Json(serde_json::Value),
     /// No response: the receiver closes the connection.
     Close,
     /// No response until the sender closes the connection.
@@ -124,6 +126,15 @@ impl Shared {
             let (status, field) = match reply {
                 Reply::Status(status) => (status, String::new()),
                 Reply::Field(status, name, value) => (status, format!("{name}: {value}\r\n")),
+                Reply::Json(body) => {
+                    let body = body.to_string();
+                    let _ = write!(
+                        &*stream,
+                        "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}",
+                        body.len()
+                    );
+                    continue;
+                }
                 Reply::Close => break,
                 Reply::Hang => {
                     let _ = reader.read_to_end(&mut Vec::new());

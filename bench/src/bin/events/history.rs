@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::future::try_join_all;
 use loadtest::clock;
 use loadtest::process::wait_until_idle;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::metric::{Metric, Rounds, Sample};
 use crate::node::{Environment, Node};
@@ -23,6 +23,8 @@ const REQUEST_FILES: usize = 10;
 const DIRECTORY_COUNT: usize = 100;
 /// Parts of the run, after each of which the memory is read.
 const STEP_COUNT: usize = 10;
+/// Accounts that exist beside the events, for the lists of the pages.
+const ACCOUNT_COUNT: usize = 20_000;
 /// Repetitions of each search.
 const SEARCH_COUNT: usize = 11;
 /// Time after which the node has stored and packed all events.
@@ -39,6 +41,8 @@ pub(crate) fn measure(environment: &Environment, events: usize) -> Result<String
         for _ in 0..USER_COUNT {
             users.push(node.create_user().await?);
         }
+        let owner = node.log_in().await?;
+        try_join_all((0..USER_COUNT).map(|first| create_accounts(&owner, first))).await?;
         let rounds = events.div_ceil(STEP_COUNT * USER_COUNT * REQUEST_FILES * 2);
         let mut text =
             "| events | MiB of anonymous memory | bytes an event in `tree/` | in `tree.copy` |\n".to_owned();
@@ -78,14 +82,47 @@ pub(crate) fn measure(environment: &Environment, events: usize) -> Result<String
             ("an account of the oldest events", format!("actor={rare_name}")),
             ("an early period", format!("since={since}&until={until}")),
         ];
-        text += "\n| first page for | events | seconds |\n|---|---:|---:|\n";
+        text += "\n| first page for | items | seconds |\n|---|---:|---:|\n";
         let mut client = node.log_in().await?.client();
-        for (title, query) in searches {
-            let (count, seconds) = search(&mut client, &query).await?;
+        let pages = [
+            (
+                "the timeline of a path that changes all the time",
+                format!("/history?file={}", path_of(0, 0, 0)),
+            ),
+            (
+                "the timeline of an old file",
+                format!("/history?file={}", path_of(USER_COUNT, 0, 0)),
+            ),
+            (
+                "the sums of the overview",
+                "/traffic?since=2000-01-01&by=hour".to_owned(),
+            ),
+            ("the accounts by name", "/ftpaccounts/search".to_owned()),
+            (
+                "the accounts that match a text",
+                "/ftpaccounts/search?match=99&sort=-lastLoginAt".to_owned(),
+            ),
+        ];
+        let searches = searches.map(|(title, query)| (title, format!("/history?{query}")));
+        for (title, route) in searches.into_iter().chain(pages) {
+            let (count, seconds) = search(&mut client, &route).await?;
             let _ = writeln!(text, "| {title} | {count} | {seconds} |");
         }
         Ok(text)
     })
+}
+
+/// Creates a part of the accounts. They have no password, whose hash would take most of the time.
+async fn create_accounts(owner: &Principal, first: usize) -> Result<(), String> {
+    let mut client = owner.client();
+    for number in (first..ACCOUNT_COUNT).step_by(USER_COUNT) {
+        let account = json!({
+            "Username": format!("partner-{number}"), "Email": format!("partner-{number}@example.com"),
+            "Chroot": format!("/partners/{number}"), "AccessRights": "RW",
+        });
+        client.request("POST", "/ftpaccounts/create", &account).await?;
+    }
+    Ok(())
 }
 
 fn path_of(user: usize, round: usize, file: usize) -> String {
@@ -119,19 +156,17 @@ async fn exchange(user: &Principal, number: usize, rounds: Range<usize>) -> Resu
     Ok(())
 }
 
-/// Returns the number of events on the first page of a search, and the time that it takes.
-async fn search(client: &mut ApiClient, query: &str) -> Result<(usize, String), String> {
+/// Returns the number of items on the first page of a search, and the time that it takes.
+async fn search(client: &mut ApiClient, route: &str) -> Result<(usize, String), String> {
     let (mut rounds, mut count) = (Rounds::default(), 0);
     for _ in 0..SEARCH_COUNT {
         let began = clock::now();
-        let page = client
-            .request("GET", &format!("/history?{query}"), &Value::Null)
-            .await?;
+        let page = client.request("GET", route, &Value::Null).await?;
         rounds.add(Sample::from([(Metric::Seconds, began.elapsed().as_secs_f64())]));
         count = page.get("items").and_then(Value::as_array).map_or(0, Vec::len);
     }
     if count == 0 {
-        return Err(format!("the search for {query} has found nothing"));
+        return Err(format!("the search {route} has found nothing"));
     }
     Ok((count, rounds.show(Metric::Seconds)))
 }

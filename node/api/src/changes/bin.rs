@@ -50,8 +50,8 @@ struct RestoreRequest {
 impl From<BinItem> for BinEntryJson {
     fn from(item: BinItem) -> Self {
         let actor = &item.deletion.actor;
-        let name =
-            Some(filegrid_base::history::split_actor_name(actor.name()).0).filter(|name| !name.is_empty());
+        let name = Some(filegrid_base::history::split_actor_name(actor.kind(), actor.name()).0)
+            .filter(|name| !name.is_empty());
         Self {
             id: item.id,
             path: item.path.to_string(),

@@ -66,6 +66,9 @@ pub(super) fn push_row(row: &mut String, event: &str) {
         source.trim_start_matches("/associations/").into(),
         field(&event, "id"),
     ]);
+    // The columns are released, so these go into the details.
+    data.insert("onBehalfOf".to_owned(), field(&actor, "onBehalfOf"));
+    data.insert("actorDescription".to_owned(), field(&actor, "description"));
     data.retain(|name, value| !value.is_null() && name != "batch");
     cells.push(if data.is_empty() {
         Value::Null

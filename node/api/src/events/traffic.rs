@@ -26,6 +26,8 @@ use crate::{Api, sees_root};
 pub(crate) const OPERATOR_TRAFFIC_QUERY: &[&str] = &["association", "since", "until", "by", "flow"];
 /// Parameters of `/traffic`.
 pub(crate) const TRAFFIC_QUERY: &[&str] = OPERATOR_TRAFFIC_QUERY.split_at(1).1;
+const CSV_HEADER: &str =
+    "\u{feff}hour,association,protocol,uploads,uploadedBytes,downloads,downloadedBytes,jobs,failures\r\n";
 const DAY_MS: i64 = 86_400_000;
 const DIMENSIONS: [&str; 3] = ["hour", "association", "protocol"];
 
@@ -137,7 +139,7 @@ impl Traffic {
 
     /// Returns the rows as CSV. No cell has a text of a client.
     fn csv(&self) -> String {
-        let mut text = "\u{feff}hour,association,protocol,uploads,uploadedBytes,downloads,downloadedBytes,jobs,failures\r\n".to_owned();
+        let mut text = CSV_HEADER.to_owned();
         for (group, sums) in &self.rows {
             let hour = group.hour.map(calendar::rfc3339).unwrap_or_default();
             let association = group

@@ -1,13 +1,13 @@
 //! `POST /apiaccess/setup`: creates the first administrator, by the address that the first start has printed.
 //!
-//! Nothing stores the token of that address. It is sealed, and works only while the association has never had an
-//! administrator or lost an account, so it works once.
+//! Nothing stores the token of that address. It is sealed, and works only while no account of the association has
+//! scopes, and none was ever changed or deleted. So it works once.
 
 use filegrid_auth::{RegistryWriter, Scopes};
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::error_code::ErrorCode;
-use filegrid_common::registry::{Author, Registry};
+use filegrid_common::registry::{Author, Registry, RegistryCommand};
 use filegrid_http::exchange::Exchange;
 use filegrid_tree::AssociationId;
 use serde::{Deserialize, Serialize};
@@ -52,7 +52,7 @@ fn needs_administrator(registry: &Registry, association: AssociationId) -> bool 
         has_all_accounts
             && state
                 .accounts()
-                .all(|account| account.logins.scopes == Scopes::default())
+                .all(|account| account.logins.scopes == Scopes::default() && account.version == 1)
     })
 }
 
@@ -92,14 +92,26 @@ impl Api {
             name: request.username.clone(),
             ..exchange.author()
         };
-        create(
+        let id = create(
             &self.registrar,
             association,
             account.into_new(password_hash, &author)?,
             author,
         )
         .await?;
-        let login = self.registrar.current().login_of(association, &request.username);
+        // Of two simultaneous requests, the registry has ordered one first.
+        let registry = self.registrar.current();
+        let mut accounts = registry
+            .association_state(association)
+            .into_iter()
+            .flat_map(|state| state.accounts());
+        if accounts.any(|account| account.id < id && account.logins.scopes != Scopes::default()) {
+            self.registrar
+                .submit(RegistryCommand::DeleteAccount { association, id })
+                .await?;
+            return Err(ended());
+        }
+        let login = registry.login_of(association, &request.username);
         self.created(exchange, &json!({"login": login})).await
     }
 }

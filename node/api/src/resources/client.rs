@@ -11,11 +11,12 @@ use filegrid_http::exchange::Exchange;
 use super::access::ResourceAccess;
 use super::json::ResourceJson;
 use super::kind::ResourceSettings;
-use crate::Api;
+use crate::jobs::{Job, description_of};
 use crate::limits::{RESOURCES_PAGE_BYTES, RESOURCES_PAGE_COUNT};
 use crate::request::pages::{PageRequest, pair_cursor};
 use crate::response::page_writer::PageWriter;
 use crate::router::{GET, Route, RouteRules};
+use crate::{Api, sees_root};
 
 /// Returns the routes of a kind.
 pub(super) fn routes<S: ResourceSettings>() -> Vec<Route<Api>> {
@@ -142,11 +143,31 @@ async fn delete<S: ResourceSettings>(
         .resources(&principal)
         .find_changeable::<S>(exchange.parameter(0))?;
     S::check_change(&api.engines, &resource, None).await?;
+    require_unused(api, &principal, &resource)?;
     api.resources(&principal)
         .delete::<S>(exchange.author(), exchange.parameter(0))
         .await?;
     S::forget(&exchange.files()?, &resource).await;
     api.no_content(exchange).await
+}
+
+/// Names a job that uses a resource, if the caller sees that job. The registry refuses the removal in any case.
+fn require_unused(api: &Api, principal: &Principal, resource: &Resource) -> Result<(), Error> {
+    let registry = api.registrar.current();
+    let is_user = |job: &Job<'_>| {
+        matches!(job, Job::Resource(user) if user.uses.contains(&resource.id) && sees_root(principal, &user.root))
+            && principal.scopes.has(job.scope())
+    };
+    let Some(job) = Job::all(&registry, principal.association).find(is_user) else {
+        return Ok(());
+    };
+    let (name, (id, kind, ..)) = (resource.kind.name(), job.facts());
+    Err(Error::Conflict(format!(
+        "cannot delete the {name} \"{}\": the {kind} \"{}\" ({id}) uses it; delete that first, or choose another \
+         {name} for it",
+        description_of(resource),
+        job.label(),
+    )))
 }
 
 /// Returns a resource with its status, as an API user sees it.

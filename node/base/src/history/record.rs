@@ -41,14 +41,14 @@ impl EventClient<'_> {
         if self.name.is_empty() {
             self.actor
         } else {
-            split_actor_name(self.name).0
+            split_actor_name(self.actor, self.name).0
         }
     }
 
     /// Returns the name of the account or API user on whose behalf a link was used.
     #[must_use]
     pub fn owner_name(&self) -> Option<&str> {
-        split_actor_name(self.name).1.map(|(_, name)| name)
+        split_actor_name(self.actor, self.name).1.map(|(_, name)| name)
     }
 }
 
@@ -60,9 +60,10 @@ pub fn link_actor_name(id: &str, (kind, name): (&str, &str)) -> String {
 
 /// Splits a stored name into that of the actor, and the kind and name of the owner if the actor is a link.
 #[must_use]
-pub fn split_actor_name(stored: &str) -> (&str, Option<(&str, &str)>) {
+pub fn split_actor_name<'n>(kind: &str, stored: &'n str) -> (&'n str, Option<(&'n str, &'n str)>) {
     stored
         .split_once('\n')
+        .filter(|_| kind == "link")
         .map_or((stored, None), |(id, owner)| (id, owner.split_once('\n')))
 }
 

@@ -90,7 +90,7 @@ pub struct EventActor {
 impl EventActor {
     /// Creates the actor from its kind and its name as events store it.
     pub(super) fn new(kind: &str, stored_name: &str) -> Self {
-        let (name, owner) = filegrid_base::history::split_actor_name(stored_name);
+        let (name, owner) = filegrid_base::history::split_actor_name(kind, stored_name);
         Self {
             kind: kind.to_owned(),
             name: name.to_owned(),

@@ -188,15 +188,19 @@ impl Counter {
         let Some(doubtful) = &mut self.doubtful else {
             return self.add_fetched(file);
         };
-        let (actor, (directory, name)) = (
+        let (actor, (directory, _)) = (
             activity.client.search_name(),
             activity.path.rsplit_once('/').unwrap_or_default(),
         );
-        let mut probe = Probe::new(i64::MIN..=activity.time_ms, EventKind::ALL.map(|kind| kind as u8));
+        let mut probe = Probe::new(
+            i64::MIN..=activity.time_ms,
+            [EventKind::FileCreated as u8, EventKind::FileReplaced as u8],
+        );
         probe.require(Some(actor), None, None);
         probe.allow_paths(&PathHint {
             directory: directory.to_owned(),
-            name: Some(name.to_owned()),
+            // The upload may have had a temporary name.
+            name: None,
         });
         let search = HistorySearch::new(&[association], probe, HistoryKey::END, 1);
         doubtful.push(Download {

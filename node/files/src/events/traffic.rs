@@ -34,7 +34,7 @@ const HOUR_MS: i64 = 3_600_000;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Sums {
-    /// Files that clients have stored.
+    /// Files that clients have stored. Events do not tell copies, restores and appends from uploads.
     pub uploads: u64,
     /// Their size.
     pub uploaded_bytes: u64,
@@ -260,11 +260,11 @@ impl TrafficCounter {
 
     /// Returns the sums of the hours that begin in a period, each with its beginning in Unix milliseconds.
     ///
-    /// Counts the newest events first, for at most two seconds. Must run on a shard.
+    /// First counts the events that the stored sums lack. Must run on a shard.
     ///
     /// # Errors
     ///
-    /// If the tree cannot be read.
+    /// [`Error::Unavailable`] if that count takes too long, or if the tree cannot be read.
     pub async fn hours(&mut self, period_ms: Range<i64>) -> Result<Vec<(i64, HourSums)>, Error> {
         let [first, end] =
             [period_ms.start, period_ms.end].map(|time_ms| hour_of(time_ms.saturating_add(HOUR_MS - 1)));
@@ -298,6 +298,16 @@ impl TrafficCounter {
         let stops_at = clock::monotonic() + HISTORY_PAGE_TIMEOUT;
         while clock::monotonic() < stops_at && self.step()? {
             slice.renew(party).await;
+        }
+        if self.step()? && self.lag() > 0 {
+            return Err(Error::Unavailable {
+                detail: format!(
+                    "cannot show the sums yet: {} events are not counted; only the cluster version 0.4 \
+                     stores them",
+                    self.lag()
+                ),
+                retry_after: HISTORY_PAGE_TIMEOUT,
+            });
         }
         let mut all = std::mem::take(&mut self.new);
         all.retain(|hour, _| (first..end).contains(hour));

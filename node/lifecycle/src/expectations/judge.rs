@@ -145,7 +145,10 @@ impl<'a> Judge<'a> {
         } else {
             0
         };
-        (start >= missed - slack_ms).then(|| missed.midpoint(next).max(start))
+        // A partner who always sends early and has skipped one deadline would otherwise miss all later ones.
+        let follows_miss = self.progress.counted_after > Some(self.period_start(missed));
+        let late_ms = (next - missed) / if follows_miss { 8 } else { 2 };
+        (start >= missed - slack_ms).then(|| (missed + late_ms).max(start))
     }
 
     /// Counts the files after one time and up to another, until there are enough.

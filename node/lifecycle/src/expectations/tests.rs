@@ -110,6 +110,57 @@ fn late_files_are_missed_and_recover() {
 }
 
 #[test]
+fn a_late_file_does_not_hide_that_the_next_one_never_comes() {
+    with_node(async |node| {
+        create(node, &json!({"schedule": "0 * * * *", "sincePrevious": true})).await;
+        skip_minutes(65).await;
+        upload(node, "/late", "1").await;
+        skip_minutes(60).await;
+        assert_eq!(
+            reports(node),
+            [
+                "missed 01-15T09:00",
+                "recovered 01-15T09:00",
+                "missed 01-15T10:00"
+            ]
+        );
+    });
+}
+
+#[test]
+fn a_partner_who_sends_early_is_on_time_again_after_a_skipped_deadline() {
+    with_node(async |node| {
+        create(node, &json!({"schedule": "0 * * * *", "sincePrevious": true})).await;
+        skip_minutes(80).await;
+        for _ in 0..4 {
+            upload(node, "/early", "1").await;
+            skip_minutes(60).await;
+        }
+        assert_eq!(
+            reports(node),
+            [
+                "missed 01-15T09:00",
+                "recovered 01-15T09:00",
+                "missed 01-15T10:00"
+            ]
+        );
+    });
+}
+
+#[test]
+fn holidays_have_no_deadline() {
+    with_node(async |node| {
+        create(
+            node,
+            &json!({"schedule": "0 9 * * *", "holidays": ["2027-01-15", "01-17", "2026-01-16"]}),
+        )
+        .await;
+        skip_minutes(3 * 24 * 60 + 70).await;
+        assert_eq!(reports(node), ["missed 01-16T09:00", "missed 01-18T09:00"]);
+    });
+}
+
+#[test]
 fn a_file_is_fetched_once_all_its_bytes_are() {
     with_node(async |node| {
         create(

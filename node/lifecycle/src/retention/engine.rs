@@ -129,7 +129,7 @@ impl JobKind for RetentionKind {
         if let Some(reason) = status.stopped_reason {
             return Ok(JobHealth::stopped(reason));
         }
-        let Some(run) = status.last_run else {
+        let Some(run) = super::requests::last_ended_run(context, key)? else {
             return Ok(JobHealth::default());
         };
         let failed = (run.failed > 0).then(|| format!("its last run could not act on {} files", run.failed));

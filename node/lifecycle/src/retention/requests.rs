@@ -144,6 +144,17 @@ pub(super) fn status_of(
     })
 }
 
+/// Returns the last run of a rule that is not in progress.
+pub(super) fn last_ended_run(
+    context: &crate::LifecycleContext,
+    key: JobKey,
+) -> Result<Option<RetentionRun>, Error> {
+    let view = context.client.view();
+    let state = read::<RuleState>(view.as_ref(), &state_row(key))?.unwrap_or_default();
+    let number = state.last_run.saturating_sub(state.is_running.into());
+    Ok(read::<StoredRun>(view.as_ref(), &run_row(key, number))?.map(|stored| stored.run))
+}
+
 /// Returns the next time of a rule by its schedule; `None` for one that keeps files.
 pub(super) fn next_run(resource: &Resource) -> Result<Option<i64>, Error> {
     let settings = serde_json::from_str::<RetentionSettings>(&resource.settings);

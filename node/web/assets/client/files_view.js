@@ -200,7 +200,8 @@ export class FilesView {
         canDrag: can("file.rename"),
         hrefOf: ({ type, name }) =>
           type === "directory" ? addressOf(join(this.directory, name)) : addressOf(this.directory, name),
-        historyOf: can("history.read") && (({ name, type }) => historyAddressOf(join(this.directory, name), type === "file")),
+        historyOf:
+          can("history.read") && (({ name, type }) => historyAddressOf(join(this.directory, name), type === "file")),
         open: (entry) => (location.hash = this.grid.hooks.hrefOf(entry)),
         openMenu: (entries, place) => openMenu(place, this.#menuItems(entries)),
         selectionChanged: () => this.#showToolbar(),
@@ -457,7 +458,8 @@ export class FilesView {
       "Ctrl+z": undoLast,
       F2: () => canIn("rename", this.directory) && targets.length === 1 && this.actions.rename(targets[0]),
       // A key that is held down would delete one neighbour after the other.
-      Delete: () => !event.repeat && canIn("delete", this.directory) && targets.length > 0 && this.actions.remove(targets),
+      Delete: () =>
+        !event.repeat && canIn("delete", this.directory) && targets.length > 0 && this.actions.remove(targets),
       Backspace: () => this.directory !== "/" && (location.hash = addressOf(parentOf(this.directory))),
     }[key];
     if (!run) return;

@@ -10,7 +10,9 @@ const signOnFailure = takeSignOnResult();
 const association = new URLSearchParams(location.search).get("association");
 
 // The token is a secret, and must not stay in the history of the browser.
-const [invitation, setup] = ["invitation", "setup"].map((name) => new URLSearchParams(location.hash.slice(1)).get(name));
+const [invitation, setup] = ["invitation", "setup"].map((name) =>
+  new URLSearchParams(location.hash.slice(1)).get(name),
+);
 if (invitation || setup) history.replaceState(null, "", location.pathname + location.search);
 
 /**
@@ -22,7 +24,10 @@ function loginOf(name) {
 }
 
 addTexts({
-  areKeys: ["These are API keys. Choose “Use API keys” below.", "Das sind API-Schlüssel. Wählen Sie unten die Anmeldung damit."],
+  areKeys: [
+    "These are API keys. Choose “Use API keys” below.",
+    "Das sind API-Schlüssel. Wählen Sie unten die Anmeldung damit.",
+  ],
 });
 
 const SECRET = { autocomplete: "current-password", isSecret: true };
@@ -36,7 +41,8 @@ const METHODS = [
     logIn: ({ username, password, code }) => {
       // The first start prints such keys, and people try them here.
       const isKey = /^AK_/.test(username) && /^sk_/.test(password);
-      const explain = (/** @type {any} */ error) => Promise.reject(isKey && error.status === 401 ? new Error(t("areKeys")) : error);
+      const explain = (/** @type {any} */ error) =>
+        Promise.reject(isKey && error.status === 401 ? new Error(t("areKeys")) : error);
       return logIn(loginOf(username), password, code).catch(explain);
     },
     requestReset: (username) => call("POST", "/apiaccess/reset", { username: loginOf(username) }),

@@ -20,6 +20,7 @@ import { showToast } from "/web/toasts.js";
  * @property {string[]} paths
  * @property {"read" | "upload" | "both"} access
  * @property {string} message
+ * @property {string} description
  * @property {boolean} hasPassword
  * @property {boolean} enabled
  * @property {number | null} expiresAt

@@ -96,7 +96,14 @@ export function sharesView(opener) {
     columns,
     actions: (share) => actionsOf(share, (action) => view.run(action)),
   });
-  const tools = [table.filterField((/** @type {Share} */ share) => [...share.paths, share.createdBy, share.message, share.description])];
+  const tools = [
+    table.filterField((/** @type {Share} */ share) => [
+      ...share.paths,
+      share.createdBy,
+      share.message,
+      share.description,
+    ]),
+  ];
   /** @type {LiveView} */
   const view = new LiveView({ opener, title: t("shares"), text: t("sharesText"), tools, parts: [table] });
   return view;

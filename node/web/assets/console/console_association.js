@@ -83,7 +83,15 @@ function tabsOf(titles, parts, at) {
   const tabs = titles.map((title, index) => button(null, title, () => at.run(() => show(index))));
   show(0);
   const bar = element("div", { class: "tabs", role: "group", "aria-label": t("sectionsOf") }, tabs);
-  return { root: element("div", { class: "sections" }, bar, parts.map(({ root }) => root)), refresh: () => parts[shown].refresh?.() };
+  return {
+    root: element(
+      "div",
+      { class: "sections" },
+      bar,
+      parts.map(({ root }) => root),
+    ),
+    refresh: () => parts[shown].refresh?.(),
+  };
 }
 
 /**

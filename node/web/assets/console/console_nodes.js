@@ -74,11 +74,6 @@ function validityOf(expiresAt) {
 }
 
 /** @param {ClusterNode} node */
-function firstExpiryOf({ certificates = [] }) {
-  return certificates.length > 0 ? validityOf(Math.min(...certificates.map(({ expiresAt }) => expiresAt))) : "–";
-}
-
-/** @param {ClusterNode} node */
 function copiesOf({ isReachable, copies }) {
   if (!isReachable) return "–";
   return copies ? t("copiesOfWanted", { copies: copies.inSync, wantedCopies: copies.wanted }) : formatNumber(1);
@@ -148,39 +143,6 @@ function replicasTable(replicasOf) {
   });
 }
 
-/**
- * @param {() => ClusterNode[]} nodesOf
- * @param {(action: () => unknown) => unknown} run Runs an action in the view.
- */
-export function nodesTable(nodesOf, run) {
-  /** @type {{label: string, kind?: string, show: (node: ClusterNode) => any}[]} */
-  const columns = [
-    { label: t("node"), kind: "wide", show: (one) => twoLines(nodeLink(one.node), placeOf(one)) },
-    { label: t("state"), show: stateOf },
-    { label: t("disk"), show: freeSpaceOf },
-    { label: t("version"), show: ({ version }) => version ?? "–" },
-    { label: t("nodeCertificate"), show: firstExpiryOf },
-    { label: t("copiesShort"), show: copiesOf },
-  ];
-  const actions = (/** @type {ClusterNode} */ node) => [
-    { icon: "rename", label: t("rename"), run: () => run(() => rename(node)) },
-    {
-      icon: node.drained ? "resume" : "pause",
-      label: t(node.drained ? "undrain" : "drain"),
-      run: () => run(() => toggleService(node)),
-    },
-  ];
-  return new Table({
-    label: t("nodes"),
-    read: async () => ({ items: nodesOf() }),
-    emptyText: t("noNodes"),
-    keyOf: (/** @type {ClusterNode} */ { node }) => node,
-    nameOf: (/** @type {ClusterNode} */ { node }) => nodeName(node),
-    columns,
-    actions: ifOperator(actions),
-  });
-}
-
 /** @param {ClusterNode} node */
 function figuresOf(node) {
   const { freeBytes, totalBytes = 0, version, startedAt, copies, associations } = node;
@@ -229,6 +191,10 @@ export function nodeView(opener, id) {
     keyOf: JSON.stringify,
     columns,
   });
+  const service = button(null, t("drain"), () => view.run(() => toggleService(node)), {
+    class: "button",
+    hidden: true,
+  });
   const replicas = replicasTable(() => node.replicas ?? []);
   const refresh = async () => {
     try {
@@ -240,6 +206,7 @@ export function nodeView(opener, id) {
       throw error;
     }
     view.heading.textContent = nodeName(id);
+    [service.textContent, service.hidden] = [t(node.drained ? "undrain" : "drain"), false];
     warnings.show(alarmsOf(node, nodeName(id)));
     figures.show(figuresOf(node));
     details.show(factsOf(node));
@@ -254,7 +221,7 @@ export function nodeView(opener, id) {
     section(t("traffic"), traffic),
     section(t("nodeCertificates"), { root: certificates.root }),
   ];
-  const tools = [ifOperator(button("rename", t("rename"), () => view.run(() => rename(node))))];
+  const tools = [ifOperator(button("rename", t("rename"), () => view.run(() => rename(node)))), ifOperator(service)];
   const back = backLink("#overview", t("overview"));
   /** @type {ReturnType<typeof consoleView>} */
   const view = consoleView({ opener: [opener, back], title: t("node"), tools, parts });
@@ -274,12 +241,15 @@ export function machineCards() {
   const show = (nodes, members) => {
     const alone = new Set(members);
     const ofNodes = nodes.map((node) => {
-      const member = [...alone].find(({ address }) => nodes.length === 1 && members.length === 1 || hostOf(address) === hostOf(node.relay));
+      const member = [...alone].find(
+        ({ address }) => (nodes.length === 1 && members.length === 1) || hostOf(address) === hostOf(node.relay),
+      );
       if (member) alone.delete(member);
       const days = node.fullInDays ?? Infinity;
       return [
         nodeLink(node.node),
         stateOf(node),
+        placeOf(node),
         node.freeBytes !== undefined && freeSpaceOf(node),
         days <= FORECAST_MAX_DAYS && t("fullInDays", { count: days }),
         member && t(member.isReachable ? "memberRuns" : "memberIsSilent"),

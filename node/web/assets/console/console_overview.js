@@ -103,7 +103,11 @@ function verdictOf({ verdict: { copies, spareMachines }, items }) {
 function jobTroubleOf(job) {
   const { name, href, ...trouble } = troubleOf(job, "#");
   const own = `#associations/${job.associationKey}`;
-  return { ...trouble, name: `${associationName(job.associationKey)}: ${name}`, href: job.kind === "target" ? own : href };
+  return {
+    ...trouble,
+    name: `${associationName(job.associationKey)}: ${name}`,
+    href: job.kind === "target" ? own : href,
+  };
 }
 
 /** Returns the table of the customers with the most files today, and the function that gives it their sums. */
@@ -121,7 +125,7 @@ function busiestTable() {
   const keyOf = (/** @type {any} */ row) => row.associationKey;
   const table = new Table({ label: t("busiest"), columns, read, emptyText: t("noneBusy"), keyOf });
   const show = (/** @type {typeof items} */ rows) => {
-    items = rows.toSorted((one, other) => filesOf(other) - filesOf(one)).slice(0, LATEST_COUNT);
+    items = [...rows].sort((one, other) => filesOf(other) - filesOf(one)).slice(0, LATEST_COUNT);
     return table.refresh();
   };
   return { root: table.root, show };

@@ -41,7 +41,11 @@ async function jobsAt(name, { chroot }, site) {
     `${job.root}/${path}/`.replace(/\/+/g, "/").startsWith(`${chroot}/`);
   const jobs = ((await site.related?.(name)) ?? []).filter((job) => PATHS_OF[name](job).some(isBelow(job)));
   const linkOf = (/** @type {Item} */ job) =>
-    element("div", {}, element("a", { href: `#manage/${name}/${job.id}` }, visibleName(job.description || PATHS_OF[name](job)[0])));
+    element(
+      "div",
+      {},
+      element("a", { href: `#manage/${name}/${job.id}` }, visibleName(job.description || PATHS_OF[name](job)[0])),
+    );
   return jobs.length > 0 && [say(name), jobs.map(linkOf)];
 }
 
@@ -74,8 +78,16 @@ export function activitySections(site, current) {
     details.show([text && [say("lastRefusal"), text], ...others]);
   };
   if (!historyRoute) return [{ root: details.root, refresh }];
-  const [event, subject, , time] = columnsOf({ route: historyRoute, href: site.isOperator ? "#history" : "#manage/history" });
+  const [event, subject, , time] = columnsOf({
+    route: historyRoute,
+    href: site.isOperator ? "#history" : "#manage/history",
+  });
   const read = async () => ({ items: await search(TRANSFERS, 5) });
-  const table = new Table({ label: say("recentFiles"), columns: [event, subject, time], read, emptyText: say("noFiles") });
+  const table = new Table({
+    label: say("recentFiles"),
+    columns: [event, subject, time],
+    read,
+    emptyText: say("noFiles"),
+  });
   return [{ root: details.root, refresh }, section(say("recentFiles"), table)];
 }

@@ -253,7 +253,13 @@ export const ACCOUNTS = {
       isNarrow: true,
       follow: account ? undefined : (values) => roleOf(values).accessRights,
     },
-    { name: "chroot", isRequired: true, fault: "pathFault", follow: account ? undefined : ownFolder, ...folderParts(site) },
+    {
+      name: "chroot",
+      isRequired: true,
+      fault: "pathFault",
+      follow: account ? undefined : ownFolder,
+      ...folderParts(site),
+    },
     {
       name: "password",
       type: "secret",

@@ -22,7 +22,12 @@ const DESCRIPTIONS = {
 };
 
 /** @type {Record<string, string>} */
-const RELATED_SCOPES = { targets: "target.manage", keys: "key.manage", flows: "flow.manage", expectations: "expectation.manage" };
+const RELATED_SCOPES = {
+  targets: "target.manage",
+  keys: "key.manage",
+  flows: "flow.manage",
+  expectations: "expectation.manage",
+};
 
 /**
  * @param {number} pageCount
@@ -86,7 +91,8 @@ export async function loadPage(name) {
   if (name === "overview") return (await import("./overview.js")).overviewView;
   if (name === "history") {
     const { historyView } = await import("./history_view.js");
-    return (opener, _, query) => historyView(opener, { route: site.route, href: `#manage/${name}`, pagesHref: "#manage/" }, query);
+    return (opener, _, query) =>
+      historyView(opener, { route: site.route, href: `#manage/${name}`, pagesHref: "#manage/" }, query);
   }
   if (name === "brands") {
     const { brandView } = await import("./brand_view.js");

@@ -139,7 +139,9 @@ export class Collection {
    */
   #showForm(item, proposed = {}) {
     const { say, prepare, submit, hasWideForm } = this.resource;
-    const settings = this.settingsOf(item).map((one) => (one.name in proposed ? { ...one, initial: proposed[one.name] } : one));
+    const settings = this.settingsOf(item).map((one) =>
+      one.name in proposed ? { ...one, initial: proposed[one.name] } : one,
+    );
     const memo = {};
     /** @param {Values} body */
     const send = (body) => (item ? this.requests.change(item.id, body) : this.requests.create(body));

@@ -27,6 +27,7 @@ export const EXCLUDE = {
   fold: "more",
   initial: TEMPORARY_NAMES,
   usual: TEMPORARY_NAMES,
+  keepsEmpty: true,
   toForm: ({ exclude }) => exclude ?? TEMPORARY_NAMES,
   toApi: (patterns) => (patterns.join("\n") === TEMPORARY_NAMES.join("\n") ? null : patterns),
 };

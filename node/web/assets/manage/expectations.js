@@ -34,7 +34,10 @@ const say = wordsOf("expectations", {
   withinMinutesFault: ["The history does not reach back so far.", "So weit reicht der Verlauf nicht zurück."],
   sincePrevious: ["Count the files since the previous deadline", "Dateien seit der vorigen Frist zählen"],
   holidays: ["Days without a deadline", "Tage ohne Frist"],
-  holidaysHint: ["One day a line: 2027-03-26, or 12-25 for every year.", "Ein Tag pro Zeile: 2027-03-26, oder 12-25 für jedes Jahr."],
+  holidaysHint: [
+    "One day a line: 2027-03-26, or 12-25 for every year.",
+    "Ein Tag pro Zeile: 2027-03-26, oder 12-25 für jedes Jahr.",
+  ],
   holidaysFault: ["Enter days such as 2027-03-26 or 12-25.", "Geben Sie Tage wie 2027-03-26 oder 12-25 ein."],
   ignoreUploader: ["A download by the uploader does not count", "Ein Download durch den Absender zählt nicht"],
   minBytes: ["Bytes of each file, at least", "Bytes je Datei, mindestens"],

@@ -80,7 +80,12 @@ export function jobsSection(id, at) {
   ];
   const states = Object.keys(TONES).map((state) => [state, say(state)]);
   const nameOf = (/** @type {Item} */ job) => job.path;
-  const part = rowsSection(at, route, { label: say("jobs"), emptyText: say("empty"), columns, nameOf, actions }, states);
+  const part = rowsSection(
+    at,
+    route,
+    { label: say("jobs"), emptyText: say("empty"), columns, nameOf, actions },
+    states,
+  );
   // An uncertain job needs a decision of its own.
   const retryAll = async () => {
     const { items } = await readPages(`${route}?state=failed`, Infinity);

@@ -20,7 +20,10 @@ const say = wordsOf("saving", {
   trust: ["Trust this key", "Diesem Schlüssel vertrauen"],
   isUntrusted: ["The key of the server is not confirmed.", "Der Schlüssel des Servers ist nicht bestätigt."],
   testFailed: ["The test has failed: {reason}", "Der Test ist fehlgeschlagen: {reason}"],
-  keyFault: ["This is no public OpenPGP key that can encrypt.", "Das ist kein öffentlicher OpenPGP-Schlüssel zum Verschlüsseln."],
+  keyFault: [
+    "This is no public OpenPGP key that can encrypt.",
+    "Das ist kein öffentlicher OpenPGP-Schlüssel zum Verschlüsseln.",
+  ],
   existingTitle: [
     "Send {count} existing file to {place}?|Send {count} existing files to {place}?",
     "{count} vorhandene Datei nach {place} senden?|{count} vorhandene Dateien nach {place} senden?",
@@ -60,15 +63,25 @@ async function saveServer({ kind, ...server }, memo) {
     const moved = kind === "sftp" && isKnown && (memo.target.host !== server.host || port) ? { hostKey: null } : {};
     const route = isKnown ? `/targets/${memo.target.id}` : "/targets";
     if (!isKnown) memo.target = undefined;
-    memo.target = await call(isKnown ? "PATCH" : "POST", route, isKnown ? { ...settings, ...moved } : { kind, ...settings });
+    memo.target = await call(
+      isKnown ? "PATCH" : "POST",
+      route,
+      isKnown ? { ...settings, ...moved } : { kind, ...settings },
+    );
   } catch (/** @type {any} */ error) {
     if (error.status !== 400) throw error;
-    throw new FieldError(`server.${["username", "password"].includes(error.field) ? error.field : "host"}`, visibleName(error.message));
+    throw new FieldError(
+      `server.${["username", "password"].includes(error.field) ? error.field : "host"}`,
+      visibleName(error.message),
+    );
   }
   const route = `/targets/${memo.target.id}`;
   let { error, hostKey } = await call("POST", `${route}/test`, { write: false });
   if (hostKey && memo.target.hostKey === null) {
-    const values = { host: visibleName(server.host), fingerprint: (await fingerprintOf(hostKey.split(" ")[1])) ?? hostKey };
+    const values = {
+      host: visibleName(server.host),
+      fingerprint: (await fingerprintOf(hostKey.split(" ")[1])) ?? hostKey,
+    };
     const choices = [{ label: say("trust"), value: true, isDangerous: true }];
     if (!(await choose(say("trustTitle", values), say("trustText", values), choices))) {
       throw new FieldError("server.host", say("isUntrusted"));
@@ -88,7 +101,8 @@ async function saveServer({ kind, ...server }, memo) {
  */
 async function saveKey(armored, name, memo) {
   if (memo.armored !== armored) {
-    const refused = (/** @type {any} */ error) => Promise.reject(error.status === 400 ? new FieldError("partnerKey", say("keyFault")) : error);
+    const refused = (/** @type {any} */ error) =>
+      Promise.reject(error.status === 400 ? new FieldError("partnerKey", say("keyFault")) : error);
     memo.key = await call("POST", "/keys", { name, armored }).catch(refused);
     memo.armored = armored;
   }
@@ -103,7 +117,9 @@ async function saveKey(armored, name, memo) {
  */
 async function askToStart(flow, at, isNew) {
   const start = { enabled: true };
-  const preview = await call("POST", `${at.routeOf(flow.id)}/preview`).catch((error) => ({ reason: at.explain(error) }));
+  const preview = await call("POST", `${at.routeOf(flow.id)}/preview`).catch((error) => ({
+    reason: at.explain(error),
+  }));
   if (preview.count === 0) return start;
   const choices = [
     { label: say("paused"), value: undefined },
@@ -117,7 +133,9 @@ async function askToStart(flow, at, isNew) {
 }
 
 /** @type {NonNullable<import("./resource_types.js").Resource["submit"]>} */
-export async function submitFlow({ purpose: _, server, partnerKey, ...body }, flow, at, memo) {
+export async function submitFlow({ server, partnerKey, ...body }, flow, at, memo) {
+  // It has only proposed the two sides.
+  delete body.purpose;
   for (const side of ["from", "to"].filter((one) => body[one]?.target === NEW_SERVER)) {
     body[side] = { ...body[side], target: await saveServer(server, memo) };
     at.related.targets?.push(memo.target);

@@ -146,7 +146,13 @@ function placeSettings(at, side, flow) {
   const shared = { isNarrow: true, isFormOnly: true };
   return [
     options.length > 1 && { name: `${side}.target`, type: "choice", options, follow, ...shared },
-    { name: `${side}.path`, isRequired: true, fault: "pathFault", ...shared, ...folderParts(at.site, `${side}.target`) },
+    {
+      name: `${side}.path`,
+      isRequired: true,
+      fault: "pathFault",
+      ...shared,
+      ...folderParts(at.site, `${side}.target`),
+    },
   ];
 }
 
@@ -201,7 +207,8 @@ function sections(id, at) {
   const source = { route: "/traffic", historyHref: "#manage/history", flow: id };
   const chart = trafficSection(say("jobsPerDay"), source, (action) => at.run(action));
   // The administrator of one directory has no sums.
-  const hide = (/** @type {any} */ error) => (error.status === 403 ? (chart.root.hidden = true) : Promise.reject(error));
+  const hide = (/** @type {any} */ error) =>
+    error.status === 403 ? (chart.root.hidden = true) : Promise.reject(error);
   const refresh = () => chart.root.hidden || Promise.resolve(chart.refresh?.()).catch(hide);
   return [jobsSection(id, at), { root: chart.root, refresh }, finishedSection(id, historyRoute)];
 }
@@ -228,10 +235,23 @@ function settings(at, flow) {
     { name: "to.marker", placeholder: ".done", ...more },
     { name: "settleSeconds", type: "number", min: 0, placeholder: "60", usual: 60, ...more },
     { name: "alertAfterSeconds", type: "number", min: 0, placeholder: "900", usual: 900, ...more },
-    { name: "startWith", choices: ["undelivered", "new", "all"], initial: "undelivered", usual: "undelivered", fold: "more" },
+    {
+      name: "startWith",
+      choices: ["undelivered", "new", "all"],
+      initial: "undelivered",
+      usual: "undelivered",
+      fold: "more",
+    },
     EXCLUDE,
     { name: "ordered", type: "flag", fold: "more" },
-    { name: "temporaryName", type: "flag", initial: true, usual: true, fold: "more", isShown: (values) => values["to.target"] },
+    {
+      name: "temporaryName",
+      type: "flag",
+      initial: true,
+      usual: true,
+      fold: "more",
+      isShown: (values) => values["to.target"],
+    },
   ];
 }
 

@@ -15,7 +15,10 @@ const say = wordsOf("folder", {
     "Der Ordner existiert, mit {count} Datei.|Der Ordner existiert, mit {count} Dateien.",
   ],
   holdsMany: ["This folder exists, with many files.", "Der Ordner existiert, mit vielen Dateien."],
-  matches: ["{count} matches the pattern.|{count} match the pattern.", "{count} passt zum Muster.|{count} passen zum Muster."],
+  matches: [
+    "{count} matches the pattern.|{count} match the pattern.",
+    "{count} passt zum Muster.|{count} passen zum Muster.",
+  ],
 });
 
 const DELAY_MS = 300;
@@ -57,7 +60,9 @@ export function folderParts(site, targetName) {
     if (shown !== [path, pattern].join()) return;
     note.textContent = text;
     const folders = items.filter((/** @type {Item} */ { type }) => type === "directory").slice(0, 100);
-    names.replaceChildren(...folders.map((/** @type {Item} */ { name }) => element("option", { value: join(above, name) })));
+    names.replaceChildren(
+      ...folders.map((/** @type {Item} */ { name }) => element("option", { value: join(above, name) })),
+    );
   };
   return {
     control: (field, shared) => {
@@ -65,11 +70,14 @@ export function folderParts(site, targetName) {
       const { node, read } = CONTROLS.text(field, { ...shared, list: names.id });
       /** @param {Item} values */
       const watch = (values) => {
-        const wanted = [targetName && values[targetName] ? "" : read(), field.name === "to.path" ? "" : (values.match ?? "")];
+        const wanted = [
+          targetName && values[targetName] ? "" : read(),
+          field.name === "to.path" ? "" : (values.match ?? ""),
+        ];
         if (wanted.join() === [path, pattern].join()) return;
         [path, pattern] = wanted;
         clearTimeout(timer);
-        if (path.startsWith("/")) timer = setTimeout(show, DELAY_MS);
+        if (path.startsWith("/")) timer = window.setTimeout(show, DELAY_MS);
         else note.textContent = "";
       };
       const write = (/** @type {string} */ text) => (/** @type {HTMLInputElement} */ (node).value = text);

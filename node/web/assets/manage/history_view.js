@@ -159,7 +159,8 @@ function subjectOf({ type, data }) {
     data.complete === false ? say("partial", { size: formatSize(data.bytes) }) : size > 0 && formatSize(size),
     data.from && say("movedFrom", { path: data.from }),
     data.to && `→ ${data.to}`,
-    data.credential && [say(`credential_${data.credential.kind}`), data.credential.name ?? data.credential.id].join(" "),
+    data.credential &&
+      [say(`credential_${data.credential.kind}`), data.credential.name ?? data.credential.id].join(" "),
     data.results?.length > 0 && `→ ${data.results[0].path}${data.resultCount > 1 ? " …" : ""}`,
     data.message ?? data.reason,
     data.count > 1 && say("attemptCount", { count: data.count }),

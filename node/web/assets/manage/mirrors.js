@@ -140,7 +140,15 @@ export const MIRRORS = {
   },
   columns: () => [{ label: say("copied"), show: copiedOf }],
   settings: (at, mirror) => [
-    { name: "path", initial: "/", isRequired: true, isNarrow: true, isFormOnly: true, fault: "pathFault", ...folderParts(at.site) },
+    {
+      name: "path",
+      initial: "/",
+      isRequired: true,
+      isNarrow: true,
+      isFormOnly: true,
+      fault: "pathFault",
+      ...folderParts(at.site),
+    },
     { ...storageSetting(at, mirror), isNarrow: true },
     { name: "prefix" },
     { name: "mode", choices: ["copy", "mirror"], initial: "copy" },

@@ -42,7 +42,14 @@ const say = wordsOf("overview", {
 
 const SHOWN_COUNT = 5;
 const HISTORY = "#manage/history";
-const ALERT_TYPES = ["job.stuck", "job.stopped", "job.recovered", "flow.failed", "flow.uncertain", "expectation.missed"];
+const ALERT_TYPES = [
+  "job.stuck",
+  "job.stopped",
+  "job.recovered",
+  "flow.failed",
+  "flow.uncertain",
+  "expectation.missed",
+];
 
 /** Creates the webhook for alerts, and gives it to the association, so that it outlives this account. */
 function askForAlerts() {
@@ -64,8 +71,17 @@ function askForAlerts() {
 function checklist(sendersOf, run) {
   const key = `first steps ${session.me.associationKey}`;
   const list = box("ol", "checklist", ([name, isDone, control]) => {
-    const mark = element("span", { class: "mark" }, isDone && [icon("check"), element("span", { class: "unseen" }, say("isDone"))]);
-    const words = element("div", {}, control || element("strong", {}, say(name)), element("p", { class: "soft" }, say(`${name}Text`)));
+    const mark = element(
+      "span",
+      { class: "mark" },
+      isDone && [icon("check"), element("span", { class: "unseen" }, say("isDone"))],
+    );
+    const words = element(
+      "div",
+      {},
+      control || element("strong", {}, say(name)),
+      element("p", { class: "soft" }, say(`${name}Text`)),
+    );
     return element("li", { class: isDone ? "done" : null }, mark, words);
   });
   const hide = () => {
@@ -87,7 +103,11 @@ function checklist(sendersOf, run) {
     ]);
     part.root.hidden = false;
   };
-  const part = section(say("firstSteps"), { root: list.root, refresh }, button(null, say("hide"), hide, { class: "link" }));
+  const part = section(
+    say("firstSteps"),
+    { root: list.root, refresh },
+    button(null, say("hide"), hide, { class: "link" }),
+  );
   part.root.hidden = true;
   return part;
 }
@@ -105,7 +125,13 @@ function timesSection(title, timeLabel) {
     { label: say("name"), kind: "wide", show: ({ name, href }) => element("a", { href }, visibleName(name)) },
     { label: timeLabel, show: ({ time }) => timeOf(time) },
   ];
-  const table = new Table({ label: title, columns, read: async () => ({ items }), emptyText: "", keyOf: ({ href }) => href });
+  const table = new Table({
+    label: title,
+    columns,
+    read: async () => ({ items }),
+    emptyText: "",
+    keyOf: ({ href }) => href,
+  });
   const { root } = section(title, table);
   root.hidden = true;
   const show = (/** @type {typeof items} */ shown) => {
@@ -119,7 +145,10 @@ function timesSection(title, timeLabel) {
 export function overviewView(opener) {
   const run = (/** @type {() => unknown} */ action) => view.run(action);
   const [calm, troubles, figures] = [banners(), troubleList(), tiles()];
-  const [deadlines, partners] = [timesSection(say("deadlines"), say("deadline")), timesSection(say("senders"), say("lastDelivery"))];
+  const [deadlines, partners] = [
+    timesSection(say("deadlines"), say("deadline")),
+    timesSection(say("senders"), say("lastDelivery")),
+  ];
   /** @type {Item[]} */
   let senders = [];
   const needs = section(say("needsYou"), { root: troubles.root });

@@ -73,7 +73,8 @@ export function bodyOf(settings, values, changed, item) {
   for (const { name, apiName = name, toApi, keepsEmpty } of settings.filter((one) => sent.has(topOf(one.name)))) {
     const value = toApi && name in values ? toApi(values[name]) : values[name];
     const [top, inner] = apiName.split(".");
-    if (!isEmpty(value)) body[top] = inner ? { ...body[top], [inner]: value } : value;
+    if (!isEmpty(value) || (keepsEmpty && Array.isArray(value)))
+      body[top] = inner ? { ...body[top], [inner]: value } : value;
     else if (item && !inner) body[top] = keepsEmpty ? (value ?? "") : null;
   }
   return body;

@@ -18,7 +18,7 @@
  * @property {boolean} [isSecret] The API never returns it.
  * @property {boolean} [isFormOnly] The details of an item leave it out.
  * @property {any} [usual] The details of an item leave this value out.
- * @property {boolean} [keepsEmpty] An empty text is sent as such, not as null.
+ * @property {boolean} [keepsEmpty] An empty text or list is sent as such, not as null.
  * @property {(item: Item) => any} [toForm]
  * @property {(value: any) => any} [toApi]
  * @property {(value: any, item: Item) => any} [show] Returns the value for the details of an item.

@@ -29,7 +29,9 @@ function listOf(at, buttonClass, query) {
   const nameCell = (item) => {
     const name = site.href ? element("a", { href: hrefOf(item) }, at.nameOf(item)) : at.nameOf(item);
     const lines = twoLines(name, resource.noteOf?.(item, at));
-    return selection ? element("div", { class: "picked-name" }, selection.boxOf(item), element("div", {}, lines)) : lines;
+    return selection
+      ? element("div", { class: "picked-name" }, selection.boxOf(item), element("div", {}, lines))
+      : lines;
   };
   /** @param {Item} item */
   const stateCell = (item) => {
@@ -79,7 +81,8 @@ function listOf(at, buttonClass, query) {
     ...[item.description, item.path, item.login, item.chroot, item.url, item.accessKey],
     ...(site.textsOf?.(item) ?? []),
   ]);
-  const adder = at.allows("create") && button("plus", resource.say("add"), () => at.run(() => add()), { class: buttonClass });
+  const adder =
+    at.allows("create") && button("plus", resource.say("add"), () => at.run(() => add()), { class: buttonClass });
   return { table, tools: [filter, adder], selection, add };
 }
 
@@ -107,7 +110,14 @@ export function listView(opener, resource, site, query) {
   const at = new Collection(resource, site);
   const { table, tools, selection, add } = listOf(at, "button main", query);
   const [title, text] = [resource.say("title"), resource.say("text")];
-  const view = new LiveView({ opener, title, text, tools, parts: selection ? [selection, table] : [table], explain: at.explain });
+  const view = new LiveView({
+    opener,
+    title,
+    text,
+    tools,
+    parts: selection ? [selection, table] : [table],
+    explain: at.explain,
+  });
   view.root.classList.add("resource-view");
   at.refresh = () => view.refresh();
   const role = query?.get("new");

@@ -10,12 +10,16 @@ import { confirm } from "./view_parts.js";
 const say = wordsOf("selection", {
   pick: ["Select {name}", "{name} auswählen"],
   picked: ["{count} selected", "{count} ausgewählt"],
-  disableTitle: ["Disable {count} account?|Disable {count} accounts?", "{count} Konto sperren?|{count} Konten sperren?"],
+  disableTitle: [
+    "Disable {count} account?|Disable {count} accounts?",
+    "{count} Konto sperren?|{count} Konten sperren?",
+  ],
   deleteTitle: ["Delete {count} account?|Delete {count} accounts?", "{count} Konto löschen?|{count} Konten löschen?"],
   endText: ["Their sessions end at once. Their files stay.", "Ihre Sitzungen enden sofort. Ihre Dateien bleiben."],
   stopsText: [
     "{count} job or link stops with them, of: {names}.|{count} jobs or links stop with them, of: {names}.",
-    "{count} Aufgabe oder Link endet mit ihnen, von: {names}.|{count} Aufgaben oder Links enden mit ihnen, von: {names}.",
+    "{count} Aufgabe oder Link endet mit ihnen, von: {names}.|" +
+      "{count} Aufgaben oder Links enden mit ihnen, von: {names}.",
   ],
 });
 
@@ -32,14 +36,15 @@ export function selectionTools(table, at) {
   };
   /** @type {(verb: string, items: Item[]) => Promise<unknown>} */
   const confirmEnd = async (verb, items) => {
-    const [owners, lost] = [new Set(), []];
+    const owners = new Set();
+    let lostCount = 0;
     for (const item of items) {
       const dependents = (await call("GET", `${at.routeOf(item.id)}/dependents`)).items;
       const stopping = dependents.filter((/** @type {Item} */ one) => one.effect !== "continues");
       if (stopping.length > 0) owners.add(at.nameOf(item));
-      lost.push(...stopping);
+      lostCount += stopping.length;
     }
-    const stops = lost.length > 0 ? say("stopsText", { count: lost.length, names: [...owners].join(", ") }) : "";
+    const stops = lostCount > 0 ? say("stopsText", { count: lostCount, names: [...owners].join(", ") }) : "";
     return confirm(say(`${verb}Title`, { count: items.length }), `${say("endText")} ${stops}`, say(verb));
   };
   const apply = async (/** @type {string} */ verb) => {
@@ -52,7 +57,9 @@ export function selectionTools(table, at) {
     refresh();
   };
   const verbs = ["enable", "disable", ...(at.allows("delete") ? ["delete"] : [])];
-  const buttons = verbs.map((verb) => button(null, say(verb), () => at.run(() => apply(verb)), { class: "button small" }));
+  const buttons = verbs.map((verb) =>
+    button(null, say(verb), () => at.run(() => apply(verb)), { class: "button small" }),
+  );
   /** @type {HTMLElement} */
   const root = element("div", { class: "selection-tools", hidden: true }, count, buttons);
   const boxOf = (/** @type {Item} */ item) => {

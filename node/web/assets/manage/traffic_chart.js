@@ -95,7 +95,8 @@ export function todayTiles(rows, historyHref) {
  */
 function barsOf(rows, days, series) {
   const count = days === 1 ? Math.round((dayStart(1) - dayStart()) / HOUR_MS) : days;
-  const startOf = (/** @type {number} */ index) => (days === 1 ? dayStart() + index * HOUR_MS : dayStart(index + 1 - days));
+  const startOf = (/** @type {number} */ index) =>
+    days === 1 ? dayStart() + index * HOUR_MS : dayStart(index + 1 - days);
   return Array.from({ length: count }, (_, index) => {
     const [start, end] = [startOf(index), startOf(index + 1)];
     const own = rows.filter(({ hour }) => hour >= start && hour < end);
@@ -120,7 +121,9 @@ function axisTop(value) {
 function draw(bars, { series, format }, hrefOf) {
   const isHourly = bars[0].end - bars[0].start === HOUR_MS;
   /** @type {Intl.DateTimeFormatOptions} */
-  const style = isHourly ? { hour: "2-digit", minute: "2-digit", hourCycle: "h23" } : { day: "numeric", month: "short" };
+  const style = isHourly
+    ? { hour: "2-digit", minute: "2-digit", hourCycle: "h23" }
+    : { day: "numeric", month: "short" };
   const labelOf = new Intl.DateTimeFormat(language, style).format;
   const top = axisTop(Math.max(...bars.flatMap(({ sums }) => Object.values(sums))));
   const columns = bars.map((bar, index) => {
@@ -132,7 +135,8 @@ function draw(bars, { series, format }, hrefOf) {
     });
     const lines = [element("strong", {}, labelOf(bar.start)), values.map((text) => element("span", {}, text))];
     const tip = element("span", { class: `tip ${2 * index < bars.length ? "after" : "before"}` }, lines);
-    const isLabelled = (isHourly ? index : bars.length - 1 - index) % Math.ceil(bars.length / 4.5) === (isHourly ? 0 : 1);
+    const isLabelled =
+      (isHourly ? index : bars.length - 1 - index) % Math.ceil(bars.length / 4.5) === (isHourly ? 0 : 1);
     const label = isLabelled && element("span", { class: "tick" }, labelOf(bar.start));
     const name = `${labelOf(bar.start)}: ${values.join(", ")}`;
     return element("a", { href: hrefOf(bar), "aria-label": name }, parts, tip, label);
@@ -161,7 +165,10 @@ export function trafficSection(title, { route, historyHref, flow, association },
     const options = choices.map((value) => element("option", { value, selected: value === chosen }, say(value)));
     return element("select", { "aria-label": say(name), onchange: () => run(() => (readAt = 0)) }, options);
   };
-  const [period, measure] = [select("period", Object.keys(DAYS), "month"), select("measure", ["files", "bytes"], "files")];
+  const [period, measure] = [
+    select("period", Object.keys(DAYS), "month"),
+    select("measure", ["files", "bytes"], "files"),
+  ];
   const routeBy = (/** @type {string} */ by) => {
     const since = String(dayStart(1 - DAYS[period.value]));
     return `${route}?${new URLSearchParams({ since, by, ...(flow && { flow }), ...(association && { association }) })}`;

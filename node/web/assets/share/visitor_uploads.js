@@ -51,7 +51,12 @@ export class UploadZone {
     if (hasFolders) this.#choices.append(...this.#chooser(t("chooseFolder"), "button", true));
     this.#choices.append(this.#retry);
     const parts = [this.#sign, element("div", { class: "words" }, this.#title, this.#text), this.#choices];
-    const sender = element("div", { class: "sender" }, element("label", { for: "sender" }, t("senderName")), this.#sender);
+    const sender = element(
+      "div",
+      { class: "sender" },
+      element("label", { for: "sender" }, t("senderName")),
+      this.#sender,
+    );
     // A visitor who sees the folders can choose one.
     if (!files) parts.splice(2, 0, sender);
     this.root = element("div", { class: `upload ${files ? "beside" : "alone"}` }, parts, this.#bar, this.#rows);

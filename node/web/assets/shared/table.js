@@ -69,7 +69,8 @@ export class Table {
    * `read(pageCount)` returns `{items, cursor}`. A column is `{label, show(item), kind}`; `kind` is "number" or "wide".
    * `actions(item)` returns the items of the menu of a row, and `nameOf(item)` names the row for screen readers.
    * With `isSearched` the server filters, and sorts by the `sort` of a column.
-   * @param {{label: string, columns: {label: string, show: (item: any) => any, kind?: string}[], emptyText: string,
+   * @param {{label: string, emptyText: string,
+   *   columns: {label: string, show: (item: any) => any, kind?: string, sort?: string}[],
    *   read: (pageCount: number, search: Record<string, string>) => Promise<any>, isSearched?: boolean,
    *   keyOf?: (item: any) => unknown, nameOf?: (item: any) => string,
    *   actions?: (item: any) => any[]}} options

@@ -157,7 +157,7 @@ impl Mailer {
         let connected = timeout(MAIL_CONNECT_TIMEOUT, connect(settings, tls, login)).await;
         let connected =
             connected.map_err(|_| Failure::NotSent("the mail server does not answer".to_owned()))?;
-        let mut connection = connected.map_err(refusal)?;
+        let mut connection = connected.inspect_err(|_| self.tokens.forget()).map_err(refusal)?;
         let sent = timeout(MAIL_TIMEOUT, transfer(&mut connection, &mail)).await;
         let (reply, refused) = match sent {
             Ok(Ok(accepted)) => accepted,

@@ -66,6 +66,11 @@ impl Tokens {
         }
     }
 
+    /// Drops the kept token, which the mail server may have refused.
+    pub(super) fn forget(&self) {
+        *self.last.lock() = None;
+    }
+
     /// Returns a token, or the reason why there is none.
     pub(super) async fn get(&self, request: &TokenRequest) -> Result<String, String> {
         let kept = self.last.lock().clone();

@@ -3,10 +3,10 @@
 mod client;
 mod command;
 
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Lines};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, ChildStdout, Command, Stdio};
 
 use filegridctl::admin_client::AdminClient;
 use filegridctl::settings::AdminSettings;
@@ -31,6 +31,8 @@ pub struct Server {
     keys: Vec<String>,
     operator_token: String,
     first_upload: String,
+    /// Rest of what the first start prints.
+    output: Option<Lines<BufReader<ChildStdout>>>,
     /// Token of the first API user.
     pub token: String,
     settings: Vec<(String, String)>,
@@ -71,11 +73,8 @@ impl Server {
         let mut server = Self::on(&directory.path().join("data"), owned(settings), change);
         server.has_tls_client = has_tls_client;
         server.directory = Some(directory);
-        let lines: Vec<String> = BufReader::new(server.child.stdout.take().unwrap())
-            .lines()
-            .take(5)
-            .map(Result::unwrap)
-            .collect();
+        let mut output = BufReader::new(server.child.stdout.take().unwrap()).lines();
+        let lines: Vec<String> = output.by_ref().take(5).map(Result::unwrap).collect();
         server.keys = lines
             .iter()
             .take(3)
@@ -83,6 +82,7 @@ impl Server {
             .collect();
         server.operator_token = lines[3].strip_prefix("OperatorToken: ").unwrap().to_owned();
         server.first_upload.clone_from(&lines[4]);
+        server.output = Some(output);
         server.token = server.login(&server.keys);
         server
     }
@@ -164,6 +164,7 @@ impl Server {
             keys: Vec::new(),
             operator_token: String::new(),
             first_upload: String::new(),
+            output: None,
             token: String::new(),
             settings,
             announced: Vec::new(),
@@ -366,6 +367,12 @@ impl Server {
     /// Returns the upload command that the first start printed.
     pub fn first_upload(&self) -> &str {
         &self.first_upload
+    }
+
+    /// Returns the address that the first start has printed for a browser.
+    pub fn setup_url(&mut self) -> String {
+        let line = self.output.take().unwrap().nth(1).unwrap().unwrap();
+        line.rsplit(' ').next().unwrap().to_owned()
     }
 
     /// Requires that the server logs a warning or an error with this text.

@@ -78,13 +78,8 @@ impl Registry {
             None => self.resources().find(is_user),
         };
         if let Some(user) = user {
-            let settings: serde_json::Value = serde_json::from_str(&user.settings).unwrap_or_default();
-            let description = settings
-                .get("description")
-                .filter(|text| text.as_str().is_some_and(|text| !text.is_empty()));
-            let description = description.map(|text| format!(" ({text})")).unwrap_or_default();
             return Err(RegistryError::Conflict(format!(
-                "cannot delete the {name} {id}: the {} {}{description} of the association {} uses it; delete that first, or choose \
+                "cannot delete the {name} {id}: the {} {} of the association {} uses it; delete that first, or choose \
                  another {name} for it",
                 user.kind.name(),
                 user.id,
