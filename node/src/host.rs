@@ -146,7 +146,7 @@ impl Host {
         self.nodes.with_front(|front| front.announce());
     }
 
-    /// Returns the address at which a browser creates the administrator; `None` unless this is the first start.
+    /// Returns the address at which a browser creates the administrator; `None` after the first start.
     #[must_use]
     pub fn setup_url(&self) -> Option<String> {
         let association = self.first.as_ref()?.keys.association;

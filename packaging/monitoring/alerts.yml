@@ -325,7 +325,7 @@ groups:
         annotations:
           summary: "{{ $value }} jobs on {{ $labels.instance }} have been failing for long"
           description: Run "filegridctl jobs", which has the cause and the remedy of each job.
-          runbook_url: file:///usr/share/doc/filegrid/docs/api/jobs.md
+          runbook_url: file:///usr/share/doc/filegrid/docs/api/jobs.md#stuck-jobs
 
       - alert: FilegridFlowStuck
         expr: filegrid_flows_stuck > 0

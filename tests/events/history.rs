@@ -358,10 +358,13 @@ fn the_feed_and_webhooks_deliver_activities_that_they_name() {
         assert_eq!(lines(page["items"].as_array().unwrap()), [format!("{kind} /a")]);
         cursor = page["cursor"].take();
     }
-    assert_eq!(
-        receiver.accepted(1),
-        search(&server, "types=file.downloaded&paths=/a")
-    );
+    let mut stored = search(&server, "types=file.downloaded&paths=/a");
+    // Only the history describes the actor.
+    stored[0]["data"]["actor"]
+        .as_object_mut()
+        .unwrap()
+        .remove("description");
+    assert_eq!(receiver.accepted(1), stored);
     hook.call(&server, "POST", "/replay", &json!({"since": 1}));
     filegrid_harness::poll(|| receiver.attempts().len() == 2);
     assert_eq!(

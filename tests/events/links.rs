@@ -28,7 +28,11 @@ fn an_event_has_the_reference_of_its_link_and_a_url_of_the_file() {
     };
     let data = &by_link["data"];
     assert_eq!(data["reference"], "order 7");
-    assert_eq!(data["actor"], json!({"kind": "link", "name": link["id"]}));
+    let owner = json!({"kind": "user", "name": server.keys()[1]});
+    assert_eq!(
+        data["actor"],
+        json!({"kind": "link", "name": link["id"], "onBehalfOf": owner})
+    );
     assert_eq!(by_token["data"].get("reference"), None);
     assert_eq!(deleted["data"].get("url"), None);
     let file = server.request("", "GET", &path(&data["url"]), &[], b"");

@@ -7,7 +7,7 @@ use filegrid_base::clock;
 use filegrid_harness::process::{Running, assert_success, run, spawn};
 use filegrid_harness::receiver::{Receiver, Reply};
 use filegrid_harness::signal::{self, Signal};
-use filegrid_harness::{Server, poll, poll_eq};
+use filegrid_harness::{Server, poll, poll_eq, until};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -457,6 +457,7 @@ fn a_token_replaces_the_password_and_a_refused_one_is_not_kept() {
             &format!("{}?client_id=files&scope=mail", issuer.url()),
         ),
         ("smtp_from", "files@example.com"),
+        ("webhook_networks", "127.0.0.1"),
         (
             "outbound_ca",
             mails.directory.path().join("certificate.pem").to_str().unwrap(),
@@ -467,10 +468,8 @@ fn a_token_replaces_the_password_and_a_refused_one_is_not_kept() {
     let hook = Hook::create_for(&server, TO, json!({}));
     assert!(hook.call(&server, "POST", "/test", &Value::Null)["error"].is_string());
     for _ in 0..2 {
-        assert_eq!(
-            hook.call(&server, "POST", "/test", &Value::Null)["error"],
-            Value::Null
-        );
+        let sent = until(200, || hook.request(&server, "POST", "/test", &Value::Null));
+        assert_eq!(sent.json()["error"], Value::Null);
     }
     let requests = issuer.attempts();
     assert_eq!((requests.len(), mails.mails().len()), (2, 2));

@@ -104,6 +104,7 @@ fn a_link_names_its_owner_and_a_login_name_cannot_invent_one() {
 fn failed_logins_from_one_address_name_each_account() {
     let server = ftp::server();
     server.add_account("bert", ftp::PASSWORD, "/bert", "RW");
+    let manager = server.user("history.read file.list", "/bert");
     for name in [NAME, "bert"] {
         server
             .json(
@@ -114,7 +115,6 @@ fn failed_logins_from_one_address_name_each_account() {
             .is_problem(401);
     }
     wait_for(&server, "types=login.failed", 2);
-    let manager = server.user("history.read file.list", "/bert");
     let seen = search_as(&server, &manager, "types=login.failed");
     assert_eq!((seen.len(), &seen[0]["data"]["name"]), (1, &json!("bert")));
 }

@@ -1,4 +1,4 @@
-// Does the tasks of an operator in the console, in Chromium. README shows one of the pictures.
+// Does the tasks of an operator in the console, in Chromium.
 //
 // Arguments: URL of the console, token of the first operator, URL of the REST API, port of FTP, an empty directory in
 // which storage targets may be, and the group of checks. Webhooks and providers may be on this machine. For the group

@@ -38,7 +38,9 @@ async function addTarget(page) {
 
 /** Follows the warning of the overview to the reason of a failure, and sends the event again. */
 async function repairWebhook(page, receiver) {
-  await follow(page, "1 webhook fails.");
+  await page.getByRole("link", { name: /^Open .*Shop/ }).click();
+  await see(rowWith(page, "/scans/freight.pdf"), "503");
+  await visit(page, "Webhooks");
   await see(rowWith(page, receiver.url).filter({ hasText: NAME }), "503");
   await checkState(page, "console webhooks");
   await follow(page, "Shop");
@@ -56,14 +58,13 @@ async function watch(page, place, name, text) {
   assert.equal(await page.getByRole("main").getByRole("button").count(), 0, place);
   await checkState(page, `console ${place.toLowerCase()}`);
   await follow(page, name);
-  await see(page.locator(".facts"), text);
+  await see(page.locator(".facts, .stages"), text);
   assert.equal(await page.getByRole("main").getByRole("button").count(), 0, name);
   assert.equal(await page.getByRole("alert").count(), 0, name);
   await checkState(page, `console item of ${place.toLowerCase()}`);
 }
 
 export async function checkAutomation(browser) {
-  // README shows the picture beside that of the web client, which has this shape.
   const page = await openConsole(browser, { viewport: { width: 1280, height: 720 } });
   const target = await addTarget(page);
   const { token } = await addCustomer(NAME, { handle: "acme", maxBytes: 50e9 }, SCOPES);
@@ -79,9 +80,7 @@ export async function checkAutomation(browser) {
   await admin("PATCH", `/nodes/${node}`, { name: "berlin-1" });
 
   await visit(page, "Overview");
-  // The picture for README has no message of an earlier step.
-  await page.reload();
-  await see(page, "1 webhook fails.");
+  await see(page, "Repair the receiver");
   await see(page, "berlin-1");
   await checkState(page, "console");
   await repairWebhook(page, receiver);

@@ -56,6 +56,7 @@ async function addAccount(page) {
 
 /** Adds an API key that expires, replaces its secret, uploads with it, and disables it. */
 async function manageKey(page, key) {
+  await press(page, "API keys");
   await press(page, "New API key");
   await fill(page, { Description: "Shop", "Valid until": "2099-12-31" });
   await page.getByLabel("Upload files").check();

@@ -6,7 +6,7 @@ import { DESKTOP, PASSWORD, addCustomer, admin, directory, fill, firstToken, log
 import { logInByFtp, openConsole, openView, restUrl, rowWith, see, takeValues, url, visit } from "./console_steps.mjs";
 
 /** Buttons and items of menus that change nothing. Buttons that open a menu have no text. */
-const READING = /^(History|Bin|Connection details|)$/;
+const READING = /^(History|Bin|Connection details|CSV|Accounts|API keys|Traffic|)$/;
 
 async function addOperator(page, name, role) {
   await press(page, "New operator");
@@ -43,7 +43,7 @@ async function selectInUserMenu(page, item) {
 async function controlsOf(page) {
   const main = page.getByRole("main");
   const names = await main.getByRole("button").allTextContents();
-  for (const opener of await main.locator("[aria-haspopup=menu]").all()) {
+  for (const opener of await main.locator("[aria-haspopup=menu]:visible").all()) {
     await opener.click();
     await page.getByRole("menuitem").first().waitFor();
     names.push(...(await page.getByRole("menuitem").allTextContents()));
@@ -79,13 +79,16 @@ async function checkViewer(browser, viewerToken) {
     [`webhooks/${webhook.id}`, "kept.txt"],
     ["targets", "Second disk"],
     ["providers", "Company"],
-    [`associations/${key}`, "AK_"],
+    [`associations/${key}`, "scanner"],
   ];
   for (const [address, text] of views) {
     await openView(page, `#${address}`, text);
     const changing = (await controlsOf(page)).filter((name) => !READING.test(name));
     assert.deepEqual(changing, [], `a viewer has controls at #${address}`);
   }
+  await press(page, "API keys");
+  await see(page, "AK_");
+  assert.deepEqual((await controlsOf(page)).filter((name) => !READING.test(name)), []);
   await checkState(page, "console of a viewer");
   socket.destroy();
 }

@@ -40,13 +40,13 @@ await withBrowser(async (browser) => {
   /** Returns a cause that cuts the link, stores a file, and creates a job for it. */
   const withoutBank = (route, settings, path, start) => async () => {
     link.cut(true);
-    await customer.store({ [path]: 10 }, 1_600_000_000_000);
+    await customer.store({ [path]: 10 });
     const job = `${route}/${(await post(route, settings)).id}`;
     if (start) await post(job + start);
     return job;
   };
   const flow = { description: HOSTILE, from: { path: "/pay" }, to: { target, path: "/in" }, settleSeconds: 0 };
-  const rule = { description: "Old scans", path: "/scans", action: "archive", target, olderThanDays: 1 };
+  const rule = { path: "/scans", action: "archive", target, olderThanDays: 0 };
 
   const faults = [
     {

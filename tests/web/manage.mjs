@@ -5,8 +5,8 @@
 // The settings `webhook_networks` and `target_networks` of the server allow loopback. See browser.mjs for the rest.
 
 import assert from "node:assert";
-import { PHONE, press, withBrowser } from "./browser.mjs";
-import { Customer, goTo, url } from "./files_customer.mjs";
+import { PHONE, checkState, press, withBrowser } from "./browser.mjs";
+import { Customer, PASSWORD, entry, goTo, until, url } from "./files_customer.mjs";
 import { FILES as AUTOMATED_FILES, automate } from "./manage_automation.mjs";
 import { decideFailedJobs, decideUncertainJob, setUpExchange } from "./manage_exchange.mjs";
 import { FILES, managePeople } from "./manage_people.mjs";
@@ -29,25 +29,56 @@ async function pagesFollowScopes(browser) {
 }
 
 async function accountsComeInPages(browser) {
-  const customer = await Customer.create(browser, {}, { scopes: "ftpaccount.list" });
+  const customer = await Customer.create(browser, {}, { scopes: "ftpaccount.list ftpaccount.get ftpaccount.update" });
   // Passwords would take long to hash.
   const keyOnly = { password: undefined, rsaKey: PUBLIC_KEY };
   for (let at = 0; at < 100; at += 1) await customer.addAccount(`device ${at}`, keyOnly);
   const page = await customer.open();
   const cursors = [];
-  page.on("request", (request) => request.url().includes("/usage?cursor") && cursors.push(request.url()));
+  page.on("request", (request) => /search.*cursor=/.test(request.url()) && cursors.push(request.url()));
   await goTo(page, "Accounts");
   await page.locator("tbody tr").nth(99).waitFor();
   assert.deepEqual(cursors, []);
   await press(page, "Show more");
   await page.locator("tbody tr").nth(100).getByText("0 B").waitFor();
+
+  await page.getByRole("searchbox").fill("DEVICE 9");
+  await page.getByText("11 of 11 shown").waitFor();
+  await press(page, "Name");
+  await press(page, "Name");
+  await page.locator("tbody tr").first().getByText("device 99").waitFor();
+  await entry(page, "device 99").click();
+  await page.getByRole("heading", { name: "device 99" }).waitFor();
+  await page.goBack();
+  await page.getByText("11 of 11 shown").waitFor();
+  for (const name of ["device 98", "device 99"]) await page.getByLabel(`Select ${name}`).check();
+  await checkState(page, "selected accounts");
+  await press(page, "Disable");
+  await press(page.getByRole("dialog", { name: "Disable 2 accounts?" }), "Disable");
+  await until(() => page.locator("tbody tr", { hasText: "Disabled" }).count(), 2);
+}
+
+async function aFormOutlastsANewLogin(browser) {
+  const customer = await Customer.create(browser, {}, { scopes: "expectation.manage history.read" });
+  const page = await customer.open();
+  await goTo(page, "Expectations");
+  await press(page, "New expectation");
+  await page.getByLabel("Description").fill("Prices");
+  await page.context().clearCookies();
+  await press(page, "Create");
+  await page.locator("#password").fill(PASSWORD);
+  await checkState(page, "login above a form");
+  await page.keyboard.press("Enter");
+  await page.locator("#password").waitFor({ state: "detached" });
+  await press(page, "Create");
+  await page.getByText("Prices").and(page.locator("main *")).first().waitFor();
 }
 
 /** Files at the beginning, kind of login, and checks. */
 const GROUPS = {
   people: [FILES, {}, managePeople, (_, browser) => accountsComeInPages(browser)],
   "people-by-keys": [FILES, API_USER, managePeople],
-  automation: [AUTOMATED_FILES, {}, automate],
+  automation: [AUTOMATED_FILES, {}, automate, (_, browser) => aFormOutlastsANewLogin(browser)],
   "automation-by-keys": [AUTOMATED_FILES, API_USER, automate],
   exchange: [{}, {}, setUpExchange, decideFailedJobs, decideUncertainJob, (_, browser) => pagesFollowScopes(browser)],
 };

@@ -61,6 +61,7 @@ export async function decideFailedJobs(admin) {
   await admin.fill({ Action: "Encrypt", [HOSTILE]: true }, page.getByRole("group", { name: "Step 2" }));
   await admin.check("steps of a flow");
   await press(page, "Create");
+  await admin.answer("Send 2 existing files", "Send them");
   await admin.soon(admin.sees("2 jobs have failed"));
   await admin.seesRow(HOSTILE, "Failed");
   await admin.check("failed jobs");
@@ -75,7 +76,8 @@ export async function decideFailedJobs(admin) {
   await admin.fill({ "Unpack, encrypt, check": true });
   await press(page, "Remove Step 1");
   await press(page, "Save");
-  await act(page, `/zips/${HOSTILE}`, "Try again");
+  await admin.dialog.waitFor({ state: "detached" });
+  await press(page, "Retry all");
   const sealed = async () => (await customer.files()).map(({ path }) => path).filter((path) => /^\/sealed/.test(path));
   await until(sealed, [`/sealed/${HOSTILE}.pgp`]);
 }
@@ -95,6 +97,7 @@ export async function decideUncertainJob(admin) {
   await customer.store({ "/out/payment.xml": 40 });
   await admin.open("Flows");
   await admin.submit("New flow", { "From folder": "/out", Destination: "Bank", "To folder": "/" }, "flow to a target");
+  await admin.answer("Send 1 existing file to Bank?", "Send them");
   await admin.soon(admin.seesRow("/out/payment.xml", "Uncertain"));
   await act(page, "/out/payment.xml", "It has not arrived");
   await admin.sees("would then get it twice");

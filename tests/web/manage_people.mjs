@@ -14,6 +14,7 @@ const statusOfLogin = async (route, body) =>
 
 async function browseAndFind(admin) {
   const { page } = admin;
+  await admin.open("Files");
   await page.reload();
   await entry(page, "acme").waitFor();
   await admin.open("Search");

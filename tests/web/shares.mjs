@@ -296,10 +296,23 @@ async function uploadsGoToTheOpenFolder(browser) {
   await dropFolder(page, "box", fill, async () => {
     await text(page, "Enter it again to continue.");
     await unlock(page, "open sesame");
-    await text(page, "1 file has arrived. 1 empty folder has arrived.");
+    await text(page, "3 files have arrived. 1 empty folder has arrived.");
   });
   await open(page, "box");
   await until(names(page), ["empty", "note.txt"]);
+}
+
+async function sendersHaveAFolderAndAReceipt(browser) {
+  const customer = await Customer.create(browser, { "/photos/old.jpg": 1 });
+  const page = await visit(browser, await share(customer, ["/photos"], { access: "upload" }), PHONE);
+  await page.getByLabel("Your name").fill("Kim/..");
+  const [first, second] = [1, 2].map((part) => `Photos of the damage to the delivery of Tuesday, part${part}.pdf`);
+  await select(page, [first, 5]);
+  await text(page, "1 file has arrived.");
+  await select(page, [second, 6]);
+  await text(page, "2 files have arrived.");
+  await checkState(page, "receipt of a sender");
+  await customer.has({ "/photos/old.jpg": 1, [`/photos/Kim/${first}`]: 5, [`/photos/Kim/${second}`]: 6 });
 }
 
 async function unreadableFilesBlockNoOthers(browser) {
@@ -326,7 +339,7 @@ async function linksTakeWhatFits(browser) {
   await checkState(page, "file above the limit of a link");
   await dropFolder(page, "empty", mkdirSync, () => text(page, "1 empty folder has arrived."));
   await select(page, ["c", 1]);
-  await text(page, "1 file has arrived. The link takes no more files.");
+  await text(page, "3 files have arrived. 1 empty folder has arrived. The link takes no more files.");
   const files = { "/Inbox/secret.txt": 1, "/Inbox/a": 100, "/Inbox/b": 100, "/Inbox/c": 1 };
   await customer.has(files);
 
@@ -362,5 +375,11 @@ async function sharePagesFitOnAPhone(browser) {
 await runChecks({
   links: [linksCanBeChanged, linksFollowTheirEntries, accountsSeeOnlyTheirLinks],
   downloads: [visitorsSortAndSelect, previewsReadAnyText, visitorsMeetNoDeadEnds],
-  uploads: [uploadsGoToTheOpenFolder, unreadableFilesBlockNoOthers, linksTakeWhatFits, sharePagesFitOnAPhone],
+  uploads: [
+    uploadsGoToTheOpenFolder,
+    sendersHaveAFolderAndAReceipt,
+    unreadableFilesBlockNoOthers,
+    linksTakeWhatFits,
+    sharePagesFitOnAPhone,
+  ],
 });

@@ -1,5 +1,5 @@
 // Checks the web client in the states that the usual way does not pass: slow, failing, with long names and many
-// entries, on a phone, and in German. README shows one of its pictures.
+// entries, on a phone, and in German. The guide shows one of its pictures.
 //
 // Arguments: URL of filegrid, name and password of an account that may change files and has none.
 

@@ -317,7 +317,7 @@ impl Engines {
         })
     }
 
-    /// Returns the jobs of an association whose home node this is. Must run on a shard, where it takes turns.
+    /// Returns the jobs of an association whose home node this is. Must run on a shard.
     ///
     /// # Errors
     ///

@@ -95,7 +95,7 @@ pub(crate) const RESET_LIFETIME_MS: i64 = 3_600_000;
 /// Namesakes whom the providers of an association admit. Each try of a name reads all accounts.
 pub(crate) const NAMESAKES_MAX_COUNT: u32 = 100;
 
-/// Rows in a response with sums, which is built in memory: those of an association for 13 months, with all protocols.
+/// Rows of sums in one response, which is built in memory. An association has fewer in 13 months.
 pub(crate) const TRAFFIC_ROWS_MAX_COUNT: usize = 100_000;
 /// Time for which the address of the first start can create an administrator.
 pub(crate) const SETUP_LIFETIME_MS: i64 = 24 * 3_600_000;

@@ -168,7 +168,7 @@ pub const TALLY_FILES_MAX_COUNT: usize = 100_000;
 /// Characters of the message on the page of a share link: a short letter. Every node has all in memory.
 pub(crate) const SHARE_MESSAGE_MAX_COUNT: usize = 1000;
 
-/// Newest entries of a whole bin that get an event each when it is emptied. More would delay the request.
+/// Newest entries of an emptied bin that get an event each. More would delay the request.
 pub(crate) const NOTED_PURGES_MAX_COUNT: usize = 1000;
 /// Names that the timeline of a file follows. Each costs a search of the history.
 pub(crate) const TIMELINE_NAMES_MAX_COUNT: usize = 16;

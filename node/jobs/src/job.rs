@@ -256,7 +256,7 @@ impl<K: JobKind> Job<K> {
         self.control.lock().has_failed
     }
 
-    /// Returns true if the last run has failed, and the present one has not lasted long enough to be trusted.
+    /// Returns true if the last run has failed, and the present one has not lasted for long.
     pub(crate) fn is_unsteady(&self) -> bool {
         let control = self.control.lock();
         control.has_failed

@@ -101,7 +101,7 @@ impl JobKind for Recalls {
     type Request = RecalledFile;
     type Status = ();
 
-    /// A failed recall is no fault: the file stays readable at its target, and comes back after its next access.
+    /// A failed recall is no fault: the file stays readable at its target, and its next read recalls it.
     fn health(_: &Supervisor<Self>, _: JobKey) -> Result<JobHealth, Error> {
         Ok(JobHealth::default())
     }

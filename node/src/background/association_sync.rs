@@ -87,7 +87,7 @@ async fn delete(shard: &Background, key: AssociationId, log: u8, committer: &Com
     Ok(())
 }
 
-/// Removes the hourly sums and the health of jobs, which a new association with the same key must not inherit.
+/// Removes the hourly sums and the health of jobs, which a successor with the same key would inherit.
 async fn remove_summaries(shard: &Background, key: AssociationId) -> Result<(), Error> {
     let (log, mut rows) = (shard.store.event_log(), Vec::new());
     for (first, end) in [Consumer::Traffic, Consumer::JobHealth].map(|kind| kind.range_of(key)) {

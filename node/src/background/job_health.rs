@@ -1,4 +1,4 @@
-//! Watches the health of all jobs: counts their faults for the alarms, and stores an event when one lasts or ends.
+//! Counts the faults of jobs for the alarms, and stores an event when one lasts or ends.
 //!
 //! # Crash
 //!
@@ -23,7 +23,7 @@ use super::{Background, MINUTE, SECOND};
 
 /// Time by which the stored success of a job may lag. Each update is a write of the log.
 const SUCCESS_LAG_MS: i64 = 10 * 60_000;
-/// Time for which a job must work after the start before it counts as recovered. Until then it may not have tried.
+/// Time after the start during which a job may not have tried yet, so it does not count as recovered.
 const FIRST_ATTEMPTS_MS: i64 = 5 * 60_000;
 
 pub(super) async fn watch(shard: &Background) -> Result<(), Error> {

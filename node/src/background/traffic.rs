@@ -13,7 +13,7 @@ use super::{Background, MINUTE, SECOND};
 
 /// Uncounted events from which the sums are stored at once. A reader counts these in some milliseconds.
 const URGENT_LAG_COUNT: u64 = 50_000;
-/// Events that one write adds at most, so that the first count of a long history makes progress that lasts.
+/// Events that one write adds at most, so that a restart loses little of a long count.
 const WRITE_MAX_COUNT: u64 = 1_000_000;
 
 pub(super) async fn count(shard: &Background) -> Result<(), Error> {

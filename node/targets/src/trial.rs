@@ -37,7 +37,7 @@ pub struct TargetTest {
 }
 
 impl Targets {
-    /// Returns the result of the last test of a target with its present settings, since the start of the node.
+    /// Returns the result of the last test of a target with its present settings, since the start.
     #[must_use]
     pub fn last_test(&self, target: &Resource) -> Option<crate::LastTest> {
         let (revision, result) = self.tests.lock().get(&target.id).cloned()?;

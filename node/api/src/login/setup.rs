@@ -1,4 +1,4 @@
-//! `POST /apiaccess/setup`: creates the first administrator, by the address that the first start has printed.
+//! `POST /apiaccess/setup`: creates the first administrator, by the address of the first start.
 //!
 //! Nothing stores the token of that address. It is sealed, and works only while no account of the association has
 //! scopes, and none was ever changed or deleted. So it works once.

@@ -151,7 +151,7 @@ async fn delete<S: ResourceSettings>(
     api.no_content(exchange).await
 }
 
-/// Names a job that uses a resource, if the caller sees that job. The registry refuses the removal in any case.
+/// Names a visible job that uses a resource. The registry refuses the removal in any case.
 fn require_unused(api: &Api, principal: &Principal, resource: &Resource) -> Result<(), Error> {
     let registry = api.registrar.current();
     let is_user = |job: &Job<'_>| {

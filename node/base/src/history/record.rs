@@ -52,13 +52,13 @@ impl EventClient<'_> {
     }
 }
 
-/// Returns the stored name of a link's actor: its ID, and the kind and name of its owner, each on a line.
+/// Returns the stored name of a link's actor: its ID and its owner's kind and name, each on a line.
 #[must_use]
 pub fn link_actor_name(id: &str, (kind, name): (&str, &str)) -> String {
     [id, kind, name].join("\n")
 }
 
-/// Splits a stored name into that of the actor, and the kind and name of the owner if the actor is a link.
+/// Splits a stored name into that of the actor, and the kind and name of a link's owner.
 #[must_use]
 pub fn split_actor_name<'n>(kind: &str, stored: &'n str) -> (&'n str, Option<(&'n str, &'n str)>) {
     stored

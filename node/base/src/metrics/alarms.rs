@@ -30,7 +30,7 @@ pub struct Alarm {
     name: String,
     severity: String,
     text: String,
-    /// Time at which the node has first seen it, in Unix milliseconds; `None` if another node has raised it.
+    /// Time of its beginning in Unix milliseconds; `None` if another node has raised it.
     #[serde(default)]
     since: Option<i64>,
     /// What a person should do.

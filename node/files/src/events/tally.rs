@@ -210,7 +210,7 @@ impl Counter {
         });
     }
 
-    /// Searches a step further for the upload, and counts the download once it is certain that there is none.
+    /// Searches a step further for the upload, and counts the download if there is none.
     fn check(&mut self, mut download: Download, log: &EventLog) -> Result<(), Error> {
         let mut is_own = false;
         let continues = download.search.step(log.view().as_ref(), |found| {

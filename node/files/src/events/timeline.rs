@@ -11,7 +11,7 @@ use filegrid_tree::{EventKind, TreePath};
 
 use crate::limits::TIMELINE_NAMES_MAX_COUNT;
 
-/// Activities are timed a moment after their change, so the periods that they end or begin overlap by this much.
+/// Time by which an activity may follow its change. The periods of two names overlap by this much.
 const ACTIVITY_LAG_MS: i64 = 1000;
 
 /// Path of the tree in a period.

@@ -245,7 +245,7 @@ mod tests {
         }
         for (wrong, expected) in [
             (r#"{"paths":[]}"#, "expected 1 to"),
-            (r#"{"paths":["/a/x","/b/x"]}"#, "same last name as /b/x"),
+            (r#"{"paths":["/a/x","/b/x"]}"#, "entry 2 has the same last name"),
             (r#"{"paths":["/a","/"]}"#, "share it alone"),
             (r#"{"paths":["/a","/b"],"access":"upload"}"#, "one directory"),
             (r#"{"paths":["/a/../b"]}"#, "paths: "),

@@ -24,6 +24,13 @@ async fn create(node: &Node, settings: &Value) -> Resource {
     resource
 }
 
+/// Creates an expectation whose settings need the cluster version 0.4.
+async fn create_new(node: &Node, settings: &Value) {
+    let level = filegrid_common::cluster_version::Level::V0_4;
+    node.submit(RegistryCommand::RaiseVersion { level }).await;
+    create(node, settings).await;
+}
+
 async fn update(node: &Node, id: uuid::Uuid, change: ResourceChange) {
     let command = RegistryCommand::UpdateResource {
         association: ASSOCIATION,
@@ -112,7 +119,7 @@ fn late_files_are_missed_and_recover() {
 #[test]
 fn a_late_file_does_not_hide_that_the_next_one_never_comes() {
     with_node(async |node| {
-        create(node, &json!({"schedule": "0 * * * *", "sincePrevious": true})).await;
+        create_new(node, &json!({"schedule": "0 * * * *", "sincePrevious": true})).await;
         skip_minutes(65).await;
         upload(node, "/late", "1").await;
         skip_minutes(60).await;
@@ -130,7 +137,7 @@ fn a_late_file_does_not_hide_that_the_next_one_never_comes() {
 #[test]
 fn a_partner_who_sends_early_is_on_time_again_after_a_skipped_deadline() {
     with_node(async |node| {
-        create(node, &json!({"schedule": "0 * * * *", "sincePrevious": true})).await;
+        create_new(node, &json!({"schedule": "0 * * * *", "sincePrevious": true})).await;
         skip_minutes(80).await;
         for _ in 0..4 {
             upload(node, "/early", "1").await;
@@ -150,7 +157,7 @@ fn a_partner_who_sends_early_is_on_time_again_after_a_skipped_deadline() {
 #[test]
 fn holidays_have_no_deadline() {
     with_node(async |node| {
-        create(
+        create_new(
             node,
             &json!({"schedule": "0 9 * * *", "holidays": ["2027-01-15", "01-17", "2026-01-16"]}),
         )

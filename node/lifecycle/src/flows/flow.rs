@@ -172,7 +172,7 @@ impl<'a> Flow<'a> {
         self.event_of_file(kind, facts, "")
     }
 
-    /// Works like [`Self::event`] for a job, which the history then finds by the path of a file in the tree.
+    /// Works like [`Self::event`] for a job, which the history then finds by the path of a file.
     pub(super) fn event_of_file(&self, kind: ActivityKind, mut facts: Value, file: &str) -> Vec<u8> {
         if let Some(facts) = facts.as_object_mut() {
             facts.insert("owner".to_owned(), self.resource.created_by.as_str().into());

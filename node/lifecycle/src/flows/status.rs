@@ -124,10 +124,11 @@ impl FlowBoard {
             (Some(reason), ..) => JobHealth::stopped(reason),
             (_, Some((_, job, _)), _) => {
                 let (stage, reason) = job.failure.clone().unwrap_or_default();
-                let cause = format!(
-                    "cannot finish the step {stage} for {}: {reason}",
-                    plan.shown_source(&job.path)
-                );
+                let file = plan.shown_source(&job.path);
+                let cause = match stage.as_str() {
+                    "fetch" | "deliver" => format!("cannot {stage} {file}: {reason}"),
+                    _ => format!("the step {stage} fails for {file}: {reason}"),
+                };
                 let (state, remedy) = match job.state {
                     FlowJobState::Waiting | FlowJobState::Running => (JobState::Failing, retries),
                     FlowJobState::Failed => (

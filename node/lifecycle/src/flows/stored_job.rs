@@ -292,7 +292,7 @@ impl<'a> StoredJob<'a> {
         self.event(ActivityKind::FlowSucceeded, self.facts(source, results))
     }
 
-    /// Returns the record of an event, which belongs to the local source, or else to the first local result.
+    /// Returns the record of an event, which belongs to the local source, or else to the first result.
     fn event(&self, kind: ActivityKind, facts: Value) -> Vec<u8> {
         let plan = &self.flow.plan;
         let result = facts.pointer("/results/0/path").and_then(Value::as_str);

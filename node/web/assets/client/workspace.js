@@ -147,7 +147,7 @@ function showNavigation() {
     },
   });
   Object.assign(shown, { look, navigation });
-  shown.manage?.showFaultCounts(navigation);
+  if (shown.manage) shown.manage.showFaultCounts(navigation);
   before?.root.replaceWith(navigation.root);
   if (view) navigation.mark(view.place ?? readAddress().view);
 }

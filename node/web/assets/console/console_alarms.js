@@ -64,7 +64,8 @@ export function alarmsOf({ isReachable, isLeaving, alarms }, nodeName) {
 export function troublesOf(node, nodeName) {
   return alarmsOf(node, nodeName).map(([tone, text], index) => {
     const { since, remedy, associations = [] } = node.alarms[index] ?? {};
-    const concerns = associations.length > 0 ? ` ${t("concerns", { names: associations.join(", ") })}` : "";
+    const concerns =
+      associations.length > 0 ? ` ${t("concerns", { names: associations.map((one) => `“${one}”`).join(", ") })}` : "";
     return {
       tone,
       state: t(tone === "bad" ? "isCritical" : "isWarning"),

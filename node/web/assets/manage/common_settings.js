@@ -18,7 +18,7 @@ export const MATCH = {
   toApi: (text) => (/,/.test(text) && !/[{\\[]/.test(text) ? `{${text.split(/\s*,\s*/).filter(Boolean)}}` : text),
 };
 /** Patterns that the server leaves out unless a list replaces them. */
-const TEMPORARY_NAMES = "*.filepart *.part *.partial *.tmp *.crdownload .in.* ~* ._* .DS_Store".split(" ");
+export const TEMPORARY_NAMES = "*.filepart *.part *.partial *.tmp *.crdownload .in.* ~* ._* .DS_Store".split(" ");
 /** @type {Setting} */
 export const EXCLUDE = {
   name: "exclude",

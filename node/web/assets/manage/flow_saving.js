@@ -5,7 +5,7 @@ import { choose } from "/web/dialogs.js";
 import { fingerprintOf } from "/web/fingerprints.js";
 import { FieldError } from "/web/form_dialog.js";
 import { formatSize, visibleName } from "/web/format.js";
-import { relatedName } from "./common_settings.js";
+import { TEMPORARY_NAMES, relatedName } from "./common_settings.js";
 import { wordsOf } from "./resource_words.js";
 
 /** @typedef {import("./resource_types.js").Collection} Collection */
@@ -29,7 +29,7 @@ const say = wordsOf("saving", {
     "{count} vorhandene Datei nach {place} senden?|{count} vorhandene Dateien nach {place} senden?",
   ],
   existingText: [
-    "The flow is saved, and paused until you decide. The files have {size}; one is {path}.",
+    "The flow is saved, and paused until you decide. These files take {size}, and include {path}.",
     "Der Ablauf ist gespeichert und wartet auf Ihre Entscheidung. Die Dateien haben {size}; eine ist {path}.",
   ],
   unknownTitle: ["Start without a preview?", "Ohne Vorschau starten?"],
@@ -46,7 +46,7 @@ const say = wordsOf("saving", {
 /** Value of the choice of a target for a server that the form describes. */
 export const NEW_SERVER = "new";
 /** Settings by whose change a flow may take files that it has left alone so far. */
-const REACHING = ["from", "to", "match", "exclude", "steps", "name", "startWith"];
+const REACHING = ["from", "match", "startWith"];
 
 /**
  * Creates or corrects the target of the form, and tests it. Returns its ID.
@@ -132,6 +132,12 @@ async function askToStart(flow, at, isNew) {
   return choose(visibleName(say("existingTitle", { count: preview.count, place })), visibleName(text), choices);
 }
 
+/** @type {(flow: Item, change: Item) => boolean} */
+function excludesLess(flow, change) {
+  const [before, after] = [flow, change].map(({ exclude }) => exclude ?? TEMPORARY_NAMES);
+  return "exclude" in change && before.some((/** @type {string} */ pattern) => !after.includes(pattern));
+}
+
 /** @type {NonNullable<import("./resource_types.js").Resource["submit"]>} */
 export async function submitFlow({ server, partnerKey, ...body }, flow, at, memo) {
   // It has only proposed the two sides.
@@ -145,7 +151,7 @@ export async function submitFlow({ server, partnerKey, ...body }, flow, at, memo
     body.steps = [...(body.steps ?? []), { kind: "encrypt", keys: [key] }];
   }
   // The server counts the files of a paused flow, which takes none meanwhile.
-  const mayReachMore = !flow || (flow.enabled && REACHING.some((name) => name in body));
+  const mayReachMore = !flow || (flow.enabled && (excludesLess(flow, body) || REACHING.some((name) => name in body)));
   if (!mayReachMore) return at.requests.change(flow.id, body);
   const paused = { ...body, enabled: false };
   const saved = /** @type {Item} */ (await (flow ? at.requests.change(flow.id, paused) : at.requests.create(paused)));

@@ -133,13 +133,12 @@ function draw(bars, { series, format }, hrefOf) {
       part.style.height = bar.sums[name] > 0 ? `max(2px, ${(100 * bar.sums[name]) / top}%)` : "0";
       return part;
     });
-    const lines = [element("strong", {}, labelOf(bar.start)), values.map((text) => element("span", {}, text))];
+    const lines = [element("strong", {}, labelOf(bar.start)), ...values.map((text) => element("span", {}, text))];
     const tip = element("span", { class: `tip ${2 * index < bars.length ? "after" : "before"}` }, lines);
     const isLabelled =
       (isHourly ? index : bars.length - 1 - index) % Math.ceil(bars.length / 4.5) === (isHourly ? 0 : 1);
-    const label = isLabelled && element("span", { class: "tick" }, labelOf(bar.start));
-    const name = `${labelOf(bar.start)}: ${values.join(", ")}`;
-    return element("a", { href: hrefOf(bar), "aria-label": name }, parts, tip, label);
+    const label = isLabelled && element("span", { class: "tick", "aria-hidden": "true" }, labelOf(bar.start));
+    return element("a", { href: hrefOf(bar) }, parts, tip, label);
   });
   const axis = [top, top / 2, 0].map((value) => element("span", {}, format(value)));
   const sums = bars.map((bar) => bar.sums);
@@ -178,7 +177,7 @@ export function trafficSection(title, { route, historyHref, flow, association },
     return `${historyHref}?${new URLSearchParams(filter)}`;
   };
   const refresh = async () => {
-    if (Date.now() - readAt < MAX_AGE_MS) return;
+    if (route.startsWith("/admin") && !association && Date.now() - readAt < MAX_AGE_MS) return;
     const number = (readCount += 1);
     const { items } = await call("GET", routeBy("hour"));
     if (number !== readCount) return;

@@ -52,7 +52,8 @@ export function formatTime(milliseconds, now = Date.now()) {
   if (milliseconds >= midnight && milliseconds < midnight + DAY_MS) return t("today", { time });
   if (milliseconds >= midnight - DAY_MS && milliseconds < midnight) return t("yesterday", { time });
   const isThisYear = date.getFullYear() === new Date(now).getFullYear();
-  return isThisYear ? `${DAY.format(date)}, ${time}` : DAY_OF_YEAR.format(date);
+  const isNear = Math.abs(milliseconds - now) < 30 * DAY_MS;
+  return isThisYear || isNear ? `${DAY.format(date)}, ${time}` : DAY_OF_YEAR.format(date);
 }
 
 /** Returns a time with all its parts, for tooltips. */

@@ -138,7 +138,7 @@ impl Mailer {
         }
     }
 
-    /// Returns the reply with which the server has accepted the mail, and the recipients that it has refused.
+    /// Returns the reply with which the server has accepted the mail, and the refused recipients.
     async fn submit(&self, message: &Message) -> Result<(String, String), Failure> {
         let (settings, tls) = self.server_for(recipients(message)).map_err(Failure::NotSent)?;
         let mail = compose(&settings.from, message).map_err(Failure::NotSent)?;

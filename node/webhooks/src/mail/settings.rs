@@ -94,7 +94,7 @@ impl MailSettings {
         }))
     }
 
-    /// Logs in by a token from `url`, unless that is empty. The password in `smtp_url` is then the client secret.
+    /// Logs in by a token from `url`, unless that is empty. The password is then the client secret.
     ///
     /// # Errors
     ///
