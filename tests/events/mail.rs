@@ -478,3 +478,18 @@ fn a_token_replaces_the_password_and_a_refused_one_is_not_kept() {
         b"grant_type=client_credentials&client_id=files&scope=mail&client_secret=s3cret"
     );
 }
+
+#[test]
+#[ignore = "needs python3, python:aiosmtpd"]
+fn a_sender_with_an_umlaut_announces_its_encoding() {
+    let mails = MailServer::start("plain");
+    let url = format!("smtp://127.0.0.1:{}", mails.port);
+    let settings = [
+        ("smtp_url", url.as_str()),
+        ("smtp_from", "büro@example.com"),
+        ("mail_domains", "example.com"),
+    ];
+    let server = Server::start_with(&settings);
+    Hook::create_for(&server, TO, json!({})).call(&server, "POST", "/test", &Value::Null);
+    assert!(mails.mail(0)["options"].to_string().contains("SMTPUTF8"));
+}

@@ -39,6 +39,7 @@ class Handler:
             "text": mail.get_content().replace("\r\n", "\n"),
             "isEncrypted": server.transport.get_extra_info("ssl_object") is not None,
             "isRefused": is_refused,
+            "options": envelope.mail_options,
         }
         with (directory / "mails").open("a") as mails:
             mails.write(json.dumps(line) + "\n")
@@ -63,7 +64,7 @@ async def main():
     if mode == "starttls":
         options |= {"tls_context": context, "require_starttls": True}
     server = await asyncio.get_running_loop().create_server(
-        lambda: SMTP(Handler(), hostname="localhost", **options),
+        lambda: SMTP(Handler(), hostname="localhost", enable_SMTPUTF8=True, **options),
         "127.0.0.1",
         0,
         ssl=context if mode == "implicit" else None,

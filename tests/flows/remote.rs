@@ -1,14 +1,16 @@
 //! Settings and failures of flows that fetch from a partner's server, or deliver to it.
 
 use std::fs;
+use std::net::TcpListener;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::time::Duration;
 
 use filegrid_harness::partner::{PartnerKind, PartnerServer};
 use filegrid_harness::receiver::{Receiver, Reply};
 use filegrid_harness::{Server, poll, poll_eq, random_bytes};
+use filegrid_test_s3::{Request, Store, refuse, serve_connection};
 use serde_json::{Value, json};
 
 use super::flow::{Flow, events, send, send_as, wait_for_events};
@@ -493,4 +495,50 @@ fn an_empty_reply_of_a_program_leaves_the_original_in_the_bin() {
         send(&server, "GET", "/bin", &Value::Null).json()["items"][0]["size"],
         9
     );
+}
+
+#[test]
+fn a_bucket_that_refuses_removals_gets_one_copy_of_a_finished_source() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = Arc::new(Store::open(&directory.path().join("objects")).unwrap());
+    let (listener, refusals) = (
+        TcpListener::bind("127.0.0.1:0").unwrap(),
+        Arc::new(AtomicUsize::new(0)),
+    );
+    let endpoint = format!("http://{}", listener.local_addr().unwrap());
+    let (objects, count) = (Arc::clone(&store), Arc::clone(&refusals));
+    std::thread::spawn(move || {
+        for stream in listener.incoming() {
+            let (objects, count) = (Arc::clone(&objects), Arc::clone(&count));
+            let handle = move |request: &Request, body: &[u8]| {
+                let removes = request.method == "DELETE" || request.parameter("delete").is_some();
+                match removes && count.fetch_add(1, SeqCst) < 2 {
+                    true => Ok(refuse("403 Forbidden", "AccessDenied")),
+                    false => objects.respond(request, body),
+                }
+            };
+            std::thread::spawn(move || serve_connection(stream?, handle));
+        }
+    });
+    store.insert("out/a.csv", b"1").unwrap();
+    let mut server = Server::start_with(&[("target_networks", "127.0.0.1")]);
+    server.allow_log("flow");
+    let target = json!({
+        "name": "bucket", "kind": "s3", "endpoint": endpoint, "bucket": "b", "accessKeyId": "a", "secretAccessKey": "s",
+    });
+    let target = send(&server, "POST", "/targets", &target).json()["id"].take();
+    let settings = json!({
+        "from": {"target": target, "path": "/out"}, "to": {"path": "/in"},
+        "schedule": NEVER, "after": "move", "donePath": "/done",
+    });
+    let flow = Flow::create(&server, settings);
+    flow.run(&server);
+    poll(|| {
+        let jobs = flow.send(&server, "GET", "/jobs?state=failed").json();
+        if let Some(id) = jobs["items"][0]["id"].as_str() {
+            flow.send(&server, "POST", &format!("/jobs/{id}/retry"));
+        }
+        store.count_objects("out/") == 0
+    });
+    assert_eq!((refusals.load(SeqCst), store.count_objects("done/")), (3, 1));
 }

@@ -121,10 +121,7 @@ impl Connector {
             allowed,
             ..(*self.settings).clone()
         };
-        Self {
-            settings: Arc::new(settings),
-            lookups: Arc::clone(&self.lookups),
-        }
+        self.with_settings(settings)
     }
 
     /// Returns a connector for services beside this machine. It never uses the proxy.
@@ -135,6 +132,10 @@ impl Connector {
             connect_timeout: NEARBY_CONNECT_TIMEOUT,
             ..(*self.settings).clone()
         };
+        self.with_settings(settings)
+    }
+
+    fn with_settings(&self, settings: Settings) -> Self {
         Self {
             settings: Arc::new(settings),
             lookups: Arc::clone(&self.lookups),

@@ -51,8 +51,9 @@ impl Room {
             missing_bytes(staging, root)
                 .ok()
                 .is_none_or(|(bytes, largest_bytes)| {
-                    // The bins return only an eighth of the mark at a time, and a blob needs its space at once.
-                    let can_use_bins = largest_bytes <= self.low_water_bytes / 8;
+                    // The bins return only a part of the mark at a time, and a blob needs its space at once.
+                    let can_use_bins =
+                        largest_bytes <= self.low_water_bytes / filegrid_store::limits::BIN_RESERVE_PART;
                     // An earlier attempt has staged a part of these bytes.
                     let room = room.saturating_add(staging.staged_bytes());
                     bytes <= room.saturating_add(if can_use_bins { bin_bytes } else { 0 })

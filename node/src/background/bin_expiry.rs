@@ -23,10 +23,6 @@ const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
 const RELEASE_TIME: Duration = Duration::from_secs(5);
 /// Longest wait for the garbage collection, which clients could keep busy for ever.
 const BUSY_MAX: Duration = Duration::from_secs(600);
-/// Part of the low-water mark by which the free space must exceed it.
-///
-/// Uploads are refused only below the mark.
-const RESERVE_PART: u64 = 8;
 /// Part of the disk that the bins free at most in advance, for uploads that outpace them.
 const ADVANCE_MAX_PART: u64 = 16;
 /// Time without a release after which the next one is small again.
@@ -164,7 +160,7 @@ impl BinExpiry<'_> {
         let (logs, bin_bytes) = (returnable.of_logs(), self.context.health.usage().bin_bytes);
         let needed = returnable.wanted_bytes().unwrap_or(low_water_bytes);
         let (reserve, reachable) = (
-            low_water_bytes / RESERVE_PART,
+            low_water_bytes / filegrid_store::limits::BIN_RESERVE_PART,
             disk.free_bytes.saturating_add(logs.bytes),
         );
         let can_help = reachable.saturating_add(bin_bytes) >= needed;

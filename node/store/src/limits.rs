@@ -191,3 +191,8 @@ pub(crate) const MOVE_CHANGED_MAX_BYTES: usize = if cfg!(test) { 8 << 10 } else 
 pub fn short_space_bytes(low_water_bytes: u64) -> u64 {
     low_water_bytes.saturating_add(low_water_bytes / 4)
 }
+
+/// Part of the low-water mark by which the bins keep the free space above it.
+///
+/// Uploads are refused only below the mark.
+pub const BIN_RESERVE_PART: u64 = 8;

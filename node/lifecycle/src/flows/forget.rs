@@ -15,10 +15,8 @@ use super::flow::Flow;
 use super::job::{FlowJob, JOB_ROW, JobId, TAKEN_ROW, rows_of};
 use super::limits::{ABANDONED_DOWNLOAD_MS, DELETED_MEMORY_MS, FORGET_AFTER_MS};
 use super::memory::{FlowRecord, RELATIVE_ROW, Taken};
+use super::search::STEP_COUNT;
 use crate::context::LifecycleContext;
-
-/// Rows that are read without yielding the thread.
-const STEP_COUNT: usize = 500;
 
 /// Returns the part of an ID by which a search notes that a source is present.
 pub(super) fn short(id: JobId) -> u64 {

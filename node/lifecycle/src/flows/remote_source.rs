@@ -199,8 +199,22 @@ impl<'a> RemoteSource<'a> {
         let to = match shown {
             Shown::Missing => remote_path(&wanted).to_owned(),
             Shown::File(_) => {
-                let is_taken = async |path: &str| find(partner, path).await.map(|found| found.is_some());
-                free_path(remote_path(&wanted), is_taken).await?
+                let last = Mutex::new(None);
+                let is_taken = async |path: &str| {
+                    let found = find(partner, path).await?;
+                    Ok::<_, PartnerError>(found.map(|file| *last.lock() = Some(file)).is_some())
+                };
+                let free = free_path(remote_path(&wanted), is_taken).await?;
+                // An object store moves by a copy and a removal. If only the removal has failed, one copy is enough.
+                if let Some(copy) = last.into_inner().filter(|file| file.tag.is_some())
+                    && find(partner, remote_path(path)).await?.is_some_and(|source| {
+                        (source.size, &source.tag) == (copy.size, &copy.tag)
+                            && source.modified_at <= copy.modified_at
+                    })
+                {
+                    return partner.remove(remote_path(path)).await;
+                }
+                free
             }
             Shown::Unknown => {
                 let listed = self.neighbours(&wanted).await?;

@@ -3,7 +3,7 @@
 use std::fs::{self, OpenOptions};
 use std::io;
 use std::os::fd::AsFd as _;
-use std::os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::Path;
 use std::time::Duration;
 
@@ -14,6 +14,8 @@ pub(crate) use filegrid_store::kv::FjallStore as Tree;
 pub(crate) use fs::{create_dir, read, remove_dir_all, remove_file, rename};
 
 use crate::limits::{TICK, TREE_LOCK_WAIT};
+
+pub(crate) use filegrid_store::disk::occupied_bytes;
 
 /// An open file.
 pub(crate) struct File(fs::File);
@@ -119,16 +121,6 @@ pub(crate) fn list(directory: &Path) -> io::Result<Vec<DirEntry>> {
         entries.extend(entry.file_name().into_string().map(|name| (name, is_directory)));
     }
     Ok(entries)
-}
-
-/// Returns the bytes that the files below a directory occupy, as far as they can be read.
-pub(crate) fn occupied_bytes(directory: &Path) -> u64 {
-    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
-    let bytes_of = |entry: fs::DirEntry| match entry.metadata() {
-        Ok(metadata) if metadata.is_dir() => occupied_bytes(&entry.path()),
-        metadata => metadata.map_or(0, |metadata| metadata.blocks() * 512),
-    };
-    entries.map(bytes_of).sum()
 }
 
 pub(crate) fn free_bytes(path: &Path) -> io::Result<u64> {

@@ -178,7 +178,7 @@ fn wanted_bytes(tree_bytes: u64, max_bytes: u64) -> u64 {
 }
 
 /// Returns the disk space that the files below a directory occupy.
-fn occupied_bytes(directory: &Path) -> u64 {
+pub fn occupied_bytes(directory: &Path) -> u64 {
     let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
     let occupied = entries.map(|entry| match entry.metadata() {
         Ok(found) if found.is_dir() => occupied_bytes(&entry.path()),

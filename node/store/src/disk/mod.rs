@@ -17,7 +17,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use filegrid_base::uring::AlignedBuf;
 
-pub use self::ballast::Ballast;
+pub use self::ballast::{Ballast, occupied_bytes};
 pub use self::real::{RealDisk, allocate, stall_time};
 
 /// A boxed future. An operation writes a batch or 1 MiB of a blob, so the box costs nothing.

@@ -42,7 +42,7 @@ async function rivalOf(error, { isNew, directory, name }) {
 }
 
 /** Sends `change` when a transfer has another state, and `stored` after files were stored. */
-export class UploadQueue extends EventTarget {
+class UploadQueue extends EventTarget {
   transfers = [];
   jobs = new Map();
   /** Waiting files in their order. Some have been paused or cancelled since. */

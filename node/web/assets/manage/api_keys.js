@@ -31,7 +31,6 @@ const say = wordsOf("users", {
   expiresAtHint: ["Empty for no end.", "Leer für unbegrenzt."],
   expiresAtFault: ["Choose a day in the future.", "Wählen Sie einen Tag in der Zukunft."],
   scopes: ["Rights", "Rechte"],
-  scopesFault: ["You can grant only rights that you have.", "Sie können nur Rechte vergeben, die Sie haben."],
   noScopes: ["Select at least one right.", "Wählen Sie mindestens ein Recht."],
   scopeCount: ["{count} right|{count} rights", "{count} Recht|{count} Rechte"],
   furtherFold: ["Further rights", "Weitere Rechte"],

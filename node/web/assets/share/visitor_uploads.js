@@ -53,7 +53,7 @@ export class UploadZone {
     const parts = [this.#sign, element("div", { class: "words" }, this.#title, this.#text), this.#choices];
     const sender = element(
       "div",
-      { class: "sender" },
+      { class: "visitor-name" },
       element("label", { for: "sender" }, t("senderName")),
       this.#sender,
     );

@@ -19,6 +19,7 @@ use lettre::transport::smtp::authentication::{Credentials, Mechanism};
 use lettre::transport::smtp::client::{AsyncSmtpConnection, Certificate, TlsParameters};
 use lettre::transport::smtp::commands::{Data, Mail, Rcpt};
 use lettre::transport::smtp::extension::ClientId;
+use lettre::transport::smtp::extension::{MailBodyParameter, MailParameter};
 use lettre::transport::smtp::response::Response;
 use parking_lot::Mutex;
 use tokio::time::timeout;
@@ -220,8 +221,19 @@ async fn transfer(
     mail: &lettre::Message,
 ) -> Result<(Response, String), SmtpError> {
     let (envelope, mut refused) = (mail.envelope(), Vec::new());
+    let text = mail.formatted();
+    let options = [
+        envelope
+            .from()
+            .into_iter()
+            .chain(envelope.to())
+            .any(|address| !address.to_string().is_ascii())
+            .then_some(MailParameter::SmtpUtfEight),
+        (!text.is_ascii()).then_some(MailParameter::Body(MailBodyParameter::EightBitMime)),
+    ];
+    let options = options.into_iter().flatten().collect();
     connection
-        .command(Mail::new(envelope.from().cloned(), Vec::new()))
+        .command(Mail::new(envelope.from().cloned(), options))
         .await?;
     for address in envelope.to() {
         match connection.command(Rcpt::new(address.clone(), Vec::new())).await {
@@ -233,7 +245,7 @@ async fn transfer(
         }
     }
     connection.command(Data).await?;
-    Ok((connection.message(&mail.formatted()).await?, refused.join("; ")))
+    Ok((connection.message(&text).await?, refused.join("; ")))
 }
 
 async fn connect(
