@@ -51,11 +51,12 @@ fn filegridctl_reads_files_that_windows_has_saved() {
     assert_eq!([&anna["hasKey"], &anna["hasPassword"]], [true, true]);
     place.write("vsftpd.conf", "\u{feff}download_enable=NO\r\nlocal_root=/a\r\n");
     place.write("users", utf16(&format!("bert:{HASH}\n")));
-    // It is refused, because the first setting counts.
     assert_eq!(
         place.import("vsftpd users --vsftpd-conf vsftpd.conf"),
-        ["bert RO null"]
+        ["bert RO true"]
     );
+    // The first setting counts.
+    assert_eq!(place.account("bert")["rights"], serde_json::json!(["list"]));
     place.write("ctl.toml", b"\n# caf\xe9\n");
     assert!(
         place

@@ -69,7 +69,7 @@ fn a_tenant_is_made_used_disabled_and_deleted() {
             "ftpAccounts": 0, "createdAt": made["createdAt"], "createdBy": "operator", "maxBytes": null,
             "maxFiles": null, "maxSessions": null, "allowedNetworks": [], "uploadBytesPerSecond": null,
             "downloadBytesPerSecond": null, "binDays": 7, "keepReplaced": false, "sharing": true,
-            "historyDays": 90, "historyMaxBytes": 10_u64 << 30,
+            "historyDays": 90, "historyMaxBytes": 10_u64 << 30, "minPasswordLength": null,
             "usage": {"bytes": 0, "files": 0, "archivedBytes": 0, "uploadBytes": 0, "binBytes": 0},
         })
     );
