@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::{MetadataExt as _, symlink};
 
-use filegrid_harness::{Server, blobs, random_bytes};
+use filegrid_harness::{Server, blobs, poll_eq, random_bytes};
 use serde_json::{Value, json};
 
 use super::transfers::{Machine, StallingLink, assert_equal, assert_followed, count, local_tree, write};
@@ -197,6 +197,107 @@ fn a_killed_pull_shows_no_half_file_and_continues_it() {
     let resumed_bytes = machine.pull(&[])["resumedBytes"].as_u64().unwrap();
     assert!([16 << 20, 18 << 20].contains(&resumed_bytes), "{resumed_bytes}");
     assert_equal(&server, &machine.copy);
+}
+
+/// Creates the account `acme` with folders, and returns a machine that logs in as it.
+fn partner(server: &Server, folders: Value) -> Machine {
+    let account = json!({
+        "Username": "acme", "Password": "a long password", "Chroot": "/acme", "AccessRights": "RW", "Folders": folders,
+    });
+    server.call("/ftpaccounts/create", account);
+    let mut machine = Machine::new(server);
+    machine.login = vec![
+        ("USERNAME", "acme".to_owned()),
+        ("PASSWORD", "a long password".to_owned()),
+    ];
+    machine
+}
+
+#[test]
+fn deletions_spare_what_a_login_may_not_list_or_delete() {
+    let server = Server::start();
+    for path in ["/acme/in/sent", "/acme/in/done/a", "/acme/out/b", "/prices/list"] {
+        server.put(path, b"1");
+    }
+    let folders = json!([
+        {"name": "in", "rights": ["upload"]},
+        {"name": "in/done", "rights": ["list", "download", "delete"]},
+        {"name": "prices", "path": "/prices", "rights": ["list", "download"]},
+    ]);
+    let machine = partner(&server, folders);
+    for name in ["in/sent", "in/done/gone", "out/gone"] {
+        write(&machine.copy, name, b"1", TIME_MS);
+    }
+    let pulled = machine.run(&["pull", "/", "copy", "--delete"]);
+    assert_eq!(pulled["unlisted"], json!(["/in/"]));
+    assert_eq!(pulled["onlyLocalPaths"], json!(["/in/done/gone", "/out/gone"]));
+    assert!(machine.copy.join("in/sent").exists());
+    assert!(
+        machine
+            .fail(&["pull", "/in/sub", "copy", "--delete"])
+            .contains("cannot list /in/sub")
+    );
+
+    write(&machine.source, "new", b"2", TIME_MS);
+    let pushed = machine.run(&["push", "source", "/", "--delete"]);
+    assert_eq!(pushed["onlyInFilegridPaths"], json!(["/in/done/a", "/out"]));
+    assert_eq!(pushed["leftOut"][0]["path"], "/prices/list");
+    let statuses = ["/acme/in/sent", "/prices/list", "/acme/in/done/a", "/acme/out/b"];
+    assert_eq!(statuses.map(|path| server.get(path).status), [200, 200, 404, 404]);
+}
+
+#[test]
+fn a_follower_keeps_the_files_of_a_folder_whose_parent_is_deleted() {
+    let server = Server::start();
+    server.put("/acme/old/a/own", b"1");
+    server.put("/prices/list", b"2");
+    let folders = json!([{"name": "old/a/prices", "path": "/prices", "rights": ["list", "download"]}]);
+    let machine = partner(&server, folders);
+    let _follower = machine.follow(&["--delete"]);
+    server.call("/api/delete", json!({"Filelist": ["/acme/old/a"]}));
+    server.put("/acme/old/last", b"3");
+    poll_eq!(names(&machine), ["/a", "/a/prices", "/a/prices/list", "/last"]);
+}
+
+#[test]
+fn a_deletion_that_the_server_refuses_stops_no_other() {
+    let server = Server::start();
+    for path in ["/acme/data/x/a", "/acme/gone"] {
+        server.put(path, b"1");
+    }
+    let machine = partner(
+        &server,
+        json!([{"name": "x", "path": "/acme/data/x", "rights": ["list"]}]),
+    );
+    write(&machine.source, "new", b"2", TIME_MS);
+    assert_eq!(
+        machine.run(&["push", "source", "/", "--delete"])["leftOut"][0]["path"],
+        "/data"
+    );
+    assert_eq!(
+        ["/acme/data/x/a", "/acme/gone"].map(|path| server.get(path).status),
+        [200, 404]
+    );
+}
+
+#[test]
+fn a_follower_compares_again_when_a_folder_shows_another_directory() {
+    let server = Server::start();
+    server.put("/first/a", b"1");
+    server.put("/second/b", b"2");
+    let folders = |path: &str| json!([{"name": "old", "path": path, "rights": ["list", "download"]}]);
+    let machine = partner(&server, folders("/first"));
+    let _follower = machine.follow(&["--delete"]);
+    let change = json!({"Id": 1, "Folders": folders("/second")});
+    assert_eq!(
+        server.ask(&server.token, "PATCH", "/ftpaccounts", &change).status,
+        200
+    );
+    server.put("/second/c", b"3");
+    poll_eq!(
+        ["a", "b", "c"].map(|name| machine.copy.join(name).exists()),
+        [false, true, true]
+    );
 }
 
 #[test]

@@ -226,7 +226,8 @@ fn find_token(directories: &[PathBuf]) -> Result<(String, PathBuf), String> {
             Err(error) => unreadable = Some(format!("cannot read {}: {error}", file.display())),
         }
     }
-    let cause = unreadable.unwrap_or_else(|| "no node on this machine has written one".to_owned());
+    let cause =
+        unreadable.unwrap_or_else(|| "the usual data directories of this machine have none".to_owned());
     Err(format!(
         "operator_token: it is missing, and {cause}; run filegridctl as root or as the user of the node, or {SET_TOKEN}"
     ))

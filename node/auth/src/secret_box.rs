@@ -230,6 +230,23 @@ impl SecretBox {
         Ok(LessSafeKey::new(key))
     }
 
+    /// Returns a digest from which nobody can guess the text without the secrets key.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Internal`] if the derivation fails.
+    pub fn keyed_digest(&self, purpose: &str, text: &str) -> Result<String, Error> {
+        let (key, info, mut bytes) = (
+            self.current(),
+            [purpose, "\0", text].map(str::as_bytes),
+            [0; KEY_BYTES],
+        );
+        let derived = key.derivation.expand(&info, HKDF_SHA256);
+        (derived.and_then(|derived| derived.fill(&mut bytes)))
+            .map_err(|_| Error::Internal(format!("cannot compute the digest of a {purpose}")))?;
+        Ok(URL_SAFE_NO_PAD.encode(bytes))
+    }
+
     /// Encrypts a random ID to a text of 22 characters for URLs. Equal IDs have equal texts.
     ///
     /// Who knows the ID cannot find the text without the key. `purpose` is the kind of the object.

@@ -1,4 +1,4 @@
-//! Test of `filegridctl push` and `pull --follow` across a failover.
+//! Tests of `filegridctl push` and `pull --follow` in a cluster.
 
 use filegrid_harness::{process, random_bytes};
 
@@ -49,4 +49,23 @@ fn both_trees_end_equal_after_kills_of_the_clients_and_the_primary() {
     assert_equal(&cluster.nodes[1], &sender.source);
     receiver.wait_for_follower(&cluster.nodes[1]);
     assert_followed(&cluster.nodes[1], &receiver.copy);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_follower_at_another_node_fetches_directories_that_are_moved_in() {
+    let cluster = Cluster::replicated(2, &[]);
+    let home = &cluster.nodes[0];
+    let mut receiver = Machine::new(home);
+    receiver.ports = vec![cluster.nodes[1].port];
+    home.call("/api/mkdir", serde_json::json!({"Params": "/old"}));
+    let _follower = receiver.follow(&[]);
+    for number in 0..15 {
+        home.put(&format!("/staged/{number}/file"), b"1");
+        let moves =
+            [serde_json::json!({"from": format!("/staged/{number}"), "to": format!("/old/{number}")})];
+        home.call("/api/move", serde_json::json!({"Movelist": moves}));
+        receiver.wait_for_follower(home);
+    }
+    assert_followed(home, &receiver.copy);
 }

@@ -4,12 +4,14 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::json;
 
 use super::error::{ErrorKind, TransferError};
 use super::limits::{LIST_LAG_MAX, LIST_PAGE_COUNT};
 use super::rest_below;
 use super::server::{Server, header, unexpected};
+use super::view::View;
 use super::workers::{now, pause};
 
 /// Pause between two requests for a list that lags behind.
@@ -55,6 +57,8 @@ pub(super) struct Listing<'a> {
     /// Last path of the pages so far, on the server.
     cursor: Option<String>,
     is_complete: bool,
+    /// View that each page must have.
+    view_id: Option<String>,
 }
 
 impl<'a> Listing<'a> {
@@ -67,6 +71,7 @@ impl<'a> Listing<'a> {
             page: VecDeque::new(),
             cursor: None,
             is_complete: true,
+            view_id: None,
         }
     }
 
@@ -79,7 +84,15 @@ impl<'a> Listing<'a> {
             ..Self::empty(server)
         };
         loop {
-            let (waited, lag) = (now() - begun, listing.request_page()?);
+            let waited = now() - begun;
+            let lag = match listing.request_page() {
+                // The list of another node than the home can lack a new directory.
+                Err(error) if error.kind == ErrorKind::Missing && listing.after.is_none() => {
+                    listing.check_at_home()?;
+                    waited + LAG_PAUSE
+                }
+                lag => lag?,
+            };
             if listing.after.is_some() || lag <= waited {
                 break;
             }
@@ -98,6 +111,28 @@ impl<'a> Listing<'a> {
             .page
             .pop_front_if(|entry| entry.is_dir && entry.path == *top);
         Ok(listing)
+    }
+
+    /// Makes the list fail if a view from before its beginning changes.
+    ///
+    /// Files would seem to be gone otherwise.
+    pub(super) fn bound_to(mut self, view: &View) -> Result<Self, TransferError> {
+        self.view_id.clone_from(&view.view_id);
+        self.check_view().map(|()| self)
+    }
+
+    fn check_view(&self) -> Result<(), TransferError> {
+        if self.view_id.is_some() && View::request(self.server)?.differs_from(self.view_id.as_deref()) {
+            let cause = "the root, folders or rights of the login have changed";
+            return Err(TransferError::new(ErrorKind::Conflict, cause));
+        }
+        Ok(())
+    }
+
+    /// Fails unless the home node has the listed path.
+    fn check_at_home(&self) -> Result<(), TransferError> {
+        let body = json!({ "path": self.server.full_path(&self.top), "limit": 1 });
+        (self.server).request(|to| to.post_json::<IgnoredAny>("/api/list/entries", &body).map(drop))
     }
 
     /// Returns true if the listed path is a file.
@@ -138,6 +173,7 @@ impl<'a> Listing<'a> {
         });
         let response =
             (self.server).request(|to| to.post_json::<Vec<ListedEntry>>("/api/list/tree", &body))?;
+        self.check_view()?;
         let lag_ms = header(&response, "Filegrid-Lag-Ms").and_then(|lag| lag.parse().ok());
         self.page = response.into_body().into();
         self.is_complete = self.page.len() < LIST_PAGE_COUNT;

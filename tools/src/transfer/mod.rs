@@ -18,6 +18,7 @@ mod pull;
 mod push;
 mod report;
 mod server;
+mod view;
 mod workers;
 
 use std::path::{Path, PathBuf};

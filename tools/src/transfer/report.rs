@@ -12,6 +12,8 @@ use serde_json::{Value, json};
 
 use super::TransferOptions;
 use super::error::TransferError;
+use super::excludes::Excludes;
+use super::view::View;
 use super::workers::now;
 use crate::output::{CommandOutput, size};
 
@@ -92,6 +94,8 @@ pub(super) struct Report {
     pub(super) is_counted: AtomicBool,
     /// True if the login may not list the server's files, so that all local ones are sent.
     pub(super) is_uncompared: AtomicBool,
+    /// Folders whose contents were not compared, because the login may not list them.
+    unlisted: Mutex<Vec<String>>,
     left_out: Mutex<Vec<LeftOutEntry>>,
     left_out_count: Counter,
 }
@@ -163,6 +167,12 @@ impl Report {
         }
     }
 
+    /// Notes the folders that the login may not list.
+    pub(super) fn note_unlisted(&self, view: &View, excludes: &Excludes) {
+        let paths = view.unlisted().filter(|path| !excludes.covers(path));
+        *self.unlisted.lock() = paths.map(|path| format!("{path}/")).collect();
+    }
+
     /// Returns the number of finished files, and of the bytes that were transferred or need not be.
     pub(super) fn done(&self) -> (u64, u64) {
         let files = self.transferred.files.get() + self.unchanged.files.get() + self.left_out_count.get();
@@ -183,7 +193,11 @@ impl Report {
     ) -> Result<CommandOutput, String> {
         let (seconds, mut left_out) = ((now() - begun).as_secs(), self.take_left_out());
         left_out.sort_by(|one, other| one.path.cmp(&other.path));
-        let mut text = self.describe(seconds, options, receiver);
+        let mut text = self.describe(
+            seconds,
+            result.is_ok() && left_out.is_empty(),
+            (options, receiver),
+        );
         // Writing to a String cannot fail.
         for entry in &left_out {
             let _ = writeln!(text, "  {}: {}", entry.path.escape_debug(), entry.reason);
@@ -204,18 +218,24 @@ impl Report {
             only: self.superfluous.get(), format!("{only}Content"): self.superfluous_files.json(),
             format!("{only}Paths"): &*self.superfluous_paths.lock(), "different": self.different.get(),
             "unverified": self.unverified.get(), "resumedBytes": self.resumed_bytes.get(),
-            "compared": !self.is_uncompared.load(Ordering::Relaxed),
+            "compared": !self.is_uncompared.load(Ordering::Relaxed), "unlisted": &*self.unlisted.lock(),
             "leftOutCount": self.left_out_count.get(), "leftOut": left_out,
         });
         let status = u8::from(self.left_out_count.get() > 0);
         Ok(CommandOutput { text, json, status })
     }
 
-    fn describe(&self, seconds: u64, options: &TransferOptions, receiver: Receiver) -> String {
+    fn describe(
+        &self,
+        seconds: u64,
+        is_complete: bool,
+        (options, receiver): (&TransferOptions, Receiver),
+    ) -> String {
         let (transferred, deleted) = match (options.is_dry_run, options.deletes) {
             (true, true) => ("would transfer", "would be deleted"),
             (true, false) => ("would transfer", "can be deleted with --delete"),
-            (false, true) => ("transferred", "were deleted"),
+            (false, true) if is_complete => ("transferred", "were deleted"),
+            (false, true) => ("transferred", "were to be deleted"),
             (false, false) => ("transferred", "can be deleted with --delete"),
         };
         // Writing to a String cannot fail.
@@ -225,8 +245,15 @@ impl Report {
         } else {
             let _ = writeln!(text, "unchanged: {}", self.unchanged.text());
         }
+        for path in &*self.unlisted.lock() {
+            let _ = writeln!(
+                text,
+                "not compared, because this login may not list it: {}",
+                path.escape_debug()
+            );
+        }
         for (count, meaning) in [
-            (&self.directories, "directories without files"),
+            (&self.directories, "new directories have no files of their own"),
             (
                 &self.resumed_bytes,
                 "bytes were left from an interrupted transfer",

@@ -41,6 +41,8 @@ struct MeJson<'a> {
     /// Rights on the root, and the folders without their paths; only for an account that has them.
     #[serde(flatten)]
     file_rights: Option<FileRightsJson>,
+    /// Changes whenever the caller's paths lead to other files, or its rights on them change.
+    view_id: String,
     must_change_password: bool,
     min_password_length: usize,
     /// 0 if a deletion is final.
@@ -104,6 +106,8 @@ impl Api {
             .iter()
             .flat_map(|account| key_lines(account, false))
             .collect();
+        let rights = account.map(|account| (account.access, &account.file_rights));
+        let view = serde_json::json!([principal.page_id(), principal.root.as_str(), rights]);
         let me = MeJson {
             id: principal.page_id(),
             kind: principal.actor().kind(),
@@ -113,6 +117,7 @@ impl Api {
             scopes: principal.scopes,
             access_rights: account.map(|account| account.access),
             file_rights: account.map(|account| FileRightsJson::for_owner(&account.file_rights)),
+            view_id: self.registrar.secrets().keyed_digest("view", &view.to_string())?,
             must_change_password: logins.must_change_password,
             min_password_length: own_password_length(&registry, association),
             bin_days: self.registrar.registry().user_limits(association, None).bin.days,

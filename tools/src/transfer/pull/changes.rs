@@ -5,7 +5,6 @@
 //! directory is compared with the server.
 
 use std::collections::BTreeMap;
-use std::io;
 
 use rustix::fs::FileType;
 use serde::Deserialize;
@@ -208,8 +207,12 @@ impl<'a> Changes<'a> {
     }
 
     /// Notes that the server has no file or directory at a path.
-    fn remove(&mut self, path: &str, is_directory: bool) -> io::Result<()> {
+    fn remove(&mut self, path: &str, is_directory: bool) -> Result<(), TransferError> {
         let pull = self.pull;
+        // The folders of an account stay, and those that show other directories keep their files.
+        if is_directory && pull.view.read().is_fixed(path) {
+            return self.compare(path);
+        }
         self.pending.remove(path);
         pull.destination.discard_unfinished(path);
         if is_directory {
@@ -217,7 +220,9 @@ impl<'a> Changes<'a> {
                 .retain(|pending, _| rest_below(pending, path).is_none());
         }
         match pull.destination.find(path)?.filter(|_| pull.options.deletes) {
-            Some(entry) if (entry.kind()? == FileType::Directory) == is_directory => pull.pass(&entry, path),
+            Some(entry) if (entry.kind()? == FileType::Directory) == is_directory => {
+                Ok(pull.pass(&entry, path)?)
+            }
             _ => Ok(()),
         }
     }

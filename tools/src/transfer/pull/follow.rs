@@ -9,10 +9,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::changes::{Changes, Event};
-use super::{Printer, Pull, list};
+use super::{Printer, Pull, check_view, list};
 use crate::transfer::error::TransferError;
 use crate::transfer::excludes::CURSOR_FILE;
 use crate::transfer::server::{accept, encode, read_json};
+use crate::transfer::view::View;
 use crate::transfer::{PullOptions, Server};
 
 /// Time for which the server holds a request without events.
@@ -23,6 +24,8 @@ const WAIT_S: u64 = 30;
 struct Position {
     /// Login, path and options. With others, the directory is compared anew.
     source: String,
+    /// With another view, the same paths lead to other files, and no event says so.
+    view_id: Option<String>,
     cursor: String,
     /// False if an entry was left out, so that the next start must compare the directory.
     is_complete: bool,
@@ -68,12 +71,23 @@ pub(in crate::transfer) fn follow(
     ])
     .to_string();
     let run = || {
-        let mut position = match follower.load().filter(|saved| saved.source == source) {
+        let view = View::request(server)?;
+        let is_own =
+            |saved: &Position| saved.source == source && !view.differs_from(saved.view_id.as_deref());
+        let mut position = match follower.load().filter(is_own) {
             Some(saved) if saved.is_complete && !transfer.verifies => saved,
             saved => follower.compare(&source, saved.is_none())?,
         };
         loop {
-            match follower.request_page(&position.cursor, WAIT_S) {
+            let page = follower.request_page(&position.cursor, WAIT_S);
+            let view = View::request(server)?;
+            if view.differs_from(position.view_id.as_deref()) {
+                position = follower.compare(&source, true)?;
+                continue;
+            }
+            position.view_id = position.view_id.or_else(|| view.view_id.clone());
+            follower.pull.set_view(view);
+            match page {
                 Ok(page) if page.cursor == position.cursor => {}
                 Ok(page) => {
                     let has_changed = Changes::apply_all(&follower.pull, &page.items)?;
@@ -93,6 +107,10 @@ impl Follower<'_> {
     /// Copies the whole directory, and returns the position from which the feed continues it.
     fn compare(&self, source: &str, is_first: bool) -> Result<Position, String> {
         let (source, cursor) = (source.to_owned(), self.request_page("now", 0)?.cursor);
+        let view = View::request(self.pull.server)?;
+        check_view(&view, self.options)?;
+        let view_id = view.view_id.clone();
+        self.pull.set_view(view);
         let mut listing = list(self.pull.server, self.options)?;
         if listing.take_file().is_some() {
             return Err("it is a file; name its directory".to_owned());
@@ -103,6 +121,7 @@ impl Follower<'_> {
         self.pull.copy_tree("", listing, self.options.transfer.verifies)?;
         let mut position = Position {
             source,
+            view_id,
             cursor,
             is_complete: true,
         };

@@ -12,6 +12,7 @@ use std::io::{self, Write as _};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use filegrid_common::safe_text::{escape, escape_json};
+use parking_lot::RwLock;
 use serde_json::json;
 
 use self::destination::Destination;
@@ -24,6 +25,7 @@ use super::limits::{BATCH_BYTES, BATCH_COUNT, CONNECTIONS_COUNT};
 use super::listing::{ListedEntry, Listing};
 use super::progress::show_progress;
 use super::report::{Receiver, Report};
+use super::view::View;
 use super::workers::{now, run_jobs};
 use super::{PullOptions, Server, TransferOptions};
 use crate::output::CommandOutput;
@@ -34,6 +36,8 @@ struct Pull<'a> {
     options: &'a TransferOptions,
     destination: Destination,
     excludes: Excludes,
+    /// Rights of the login when the last list began.
+    view: RwLock<View>,
     report: Report,
     /// `None` unless each change is printed.
     printer: Option<Printer>,
@@ -125,9 +129,12 @@ impl Batcher {
 /// Downloads the files that the local directory lacks.
 pub(super) fn once(mut server: Server, options: &PullOptions) -> Result<CommandOutput, String> {
     let begun = now();
+    let view = View::request(&server)?;
     let mut listing = list(&server, options)?;
     let Some(mut file) = listing.take_file() else {
+        check_view(&view, options)?;
         let pull = Pull::new(&server, options, None)?;
+        pull.set_view(view);
         pull.check_source(&mut listing, options)?;
         let sizes = || {
             let mut listing = Listing::open(&server, "", None).ok()?;
@@ -159,6 +166,17 @@ fn list<'s>(server: &'s Server, options: &PullOptions) -> Result<Listing<'s>, St
     Listing::open(server, "", None).map_err(|cause| format!("cannot list {}: {cause}", options.path))
 }
 
+/// Fails if the login may list nothing of the transfer.
+fn check_view(view: &View, options: &PullOptions) -> Result<(), String> {
+    if view.is_blind() {
+        return Err(format!(
+            "cannot list {}: this login lacks the right `list` there",
+            options.path
+        ));
+    }
+    Ok(())
+}
+
 impl<'a> Pull<'a> {
     fn new(server: &'a Server, options: &'a PullOptions, printer: Option<Printer>) -> Result<Self, String> {
         Ok(Self {
@@ -166,9 +184,15 @@ impl<'a> Pull<'a> {
             options: &options.transfer,
             excludes: Excludes::new(&options.transfer.excludes)?,
             destination: Destination::open(&options.directory, options.transfer.is_dry_run)?,
+            view: RwLock::default(),
             report: Report::default(),
             printer,
         })
+    }
+
+    fn set_view(&self, view: View) {
+        self.report.note_unlisted(&view, &self.excludes);
+        *self.view.write() = view;
     }
 
     /// Refuses to delete all local files because the server has none.
@@ -192,6 +216,7 @@ impl<'a> Pull<'a> {
 
     /// Makes the local directory `top` equal to its list.
     fn copy_tree(&self, top: &str, listing: Listing<'_>, verifies: bool) -> Result<(), TransferError> {
+        let listing = listing.bound_to(&self.view.read())?;
         let mut scan = Scan::new(self, top, listing, verifies)?;
         self.fetch_all(|| scan.next_job())
     }

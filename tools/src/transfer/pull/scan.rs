@@ -16,6 +16,7 @@ use crate::transfer::excludes::is_unfinished;
 use crate::transfer::limits::RESUMABLE_LIFETIME;
 use crate::transfer::listing::{ListedEntry, Listing};
 use crate::transfer::names::SortedNames;
+use crate::transfer::view::Right;
 use crate::transfer::{rest_below, split_path};
 
 pub(super) struct Scan<'a> {
@@ -220,11 +221,13 @@ impl Pull<'_> {
         Ok(Some(Wanted::of(file, looks_equal)))
     }
 
-    /// Counts a local entry that the server does not have, and removes it if `--delete` asks for that.
+    /// Counts a local entry that the server does not list, and removes it if `--delete` asks for that.
+    ///
+    /// Where the login may not list, the server may have the entry, so it stays.
     pub(super) fn pass(&self, entry: &LocalEntry, path: &str) -> io::Result<()> {
         let passed = if is_unfinished(split_path(path).1) {
             self.remove_if_abandoned(entry)
-        } else if self.excludes.covers(path) {
+        } else if self.excludes.covers(path) || !self.view.read().allows(Right::List, path) {
             Ok(())
         } else {
             self.report.add_superfluous(path);

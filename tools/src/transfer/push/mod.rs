@@ -23,6 +23,7 @@ use super::limits::{CONNECTIONS_COUNT, LARGE_MIN_BYTES, PART_MIN_BYTES};
 use super::listing::{ListedEntry, Listing};
 use super::progress::show_progress;
 use super::report::{Receiver, Report};
+use super::view::View;
 use super::workers::{now, run_jobs};
 use super::{Server, TransferOptions};
 use crate::output::CommandOutput;
@@ -81,10 +82,22 @@ impl<'a> Source<'a> {
     /// Message with the cause, if the transfer ended early.
     pub(crate) fn push(&self, server: &Server) -> Result<CommandOutput, String> {
         let (begun, report, walk) = (now(), &Report::default(), self.walk()?);
-        let listing = self.list(server, walk.top(), report);
+        let view = View::request(server)?;
+        let listing = (self.list(server, walk.top(), report)).and_then(|listing| listing.bound_to(&view));
         let listing =
             listing.map_err(|cause| format!("cannot upload to the directory on the server: {cause}"))?;
-        let mut scan = Scan::new(walk, listing, report, &self.excludes, self.options.deletes);
+        if view.is_blind() {
+            report.is_uncompared.store(true, Ordering::Relaxed);
+        } else {
+            report.note_unlisted(&view, &self.excludes);
+        }
+        let mut scan = Scan::new(
+            walk,
+            (listing, view),
+            report,
+            &self.excludes,
+            self.options.deletes,
+        );
         let push = Push {
             server,
             report,
@@ -142,13 +155,22 @@ impl Push<'_> {
                     self.report.directories.add(created.is_some().into());
                 }
                 Job::Delete(_) if self.options.is_dry_run => {}
-                Job::Delete(paths) => self.server.delete(&paths)?,
+                Job::Delete(paths) => self.delete(&paths)?,
             }
             if form.is_full() {
                 self.send(&mut form)?;
             }
         }
         self.send(&mut form)
+    }
+
+    /// Deletes entries. If the server refuses that, deletes each one alone to find the cause.
+    fn delete(&self, paths: &[String]) -> Result<(), TransferError> {
+        match (self.server.delete(paths), paths) {
+            (result, [path]) => self.report.settle(path, result).map(drop),
+            (Err(error), _) if !error.ends_transfer() => paths.chunks(1).try_for_each(|one| self.delete(one)),
+            (result, _) => result,
+        }
     }
 
     /// Adds a small file to the form, or uploads a large one, unless the server has it already.

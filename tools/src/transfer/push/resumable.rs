@@ -94,7 +94,7 @@ impl<'a> ResumableUpload<'a> {
             (self.file.state.size / PART_MIN_BYTES).clamp(1, 1 + PART_CONNECTIONS_COUNT as u64);
         loop {
             attempt_count += 1;
-            let Err(error) = self.attempt(&mut routes, part_count) else {
+            let Err(error) = self.attempt(&mut routes, part_count, attempt_count == 1) else {
                 self.forget();
                 return Ok(());
             };
@@ -118,7 +118,12 @@ impl<'a> ResumableUpload<'a> {
     }
 
     /// Completes the upload with some routes, or a new one if there are none.
-    fn attempt(&self, routes: &mut Vec<String>, part_count: u64) -> Result<(), TransferError> {
+    fn attempt(
+        &self,
+        routes: &mut Vec<String>,
+        part_count: u64,
+        is_first: bool,
+    ) -> Result<(), TransferError> {
         if routes.is_empty() {
             for range in self.ranges(part_count) {
                 routes.push(self.create(range.end - range.start, part_count > 1)?);
@@ -127,7 +132,7 @@ impl<'a> ResumableUpload<'a> {
         }
         let parts = routes.iter().zip(self.ranges(routes.len() as u64)).collect();
         let threads = &self.push.server.spare_threads;
-        threads.run_parts(parts, |(route, range)| self.send_part(route, &range))?;
+        threads.run_parts(parts, |(route, range)| self.send_part(route, &range, is_first))?;
         if routes.len() > 1 {
             self.join(routes)
         } else {
@@ -165,10 +170,13 @@ impl<'a> ResumableUpload<'a> {
         })
     }
 
-    fn send_part(&self, route: &str, range: &Range<u64>) -> Result<(), TransferError> {
+    fn send_part(&self, route: &str, range: &Range<u64>, is_first: bool) -> Result<(), TransferError> {
         let (server, length) = (self.push.server, range.end - range.start);
         let mut offset = server.request(|to| request_offset(to, route))?;
-        self.push.report.resumed_bytes.add(offset);
+        // Later attempts find the bytes of this command.
+        if is_first {
+            self.push.report.resumed_bytes.add(offset);
+        }
         while offset < length {
             // A failed attempt may have stored its bytes.
             let mut known = Some(offset);

@@ -8,6 +8,7 @@ use crate::transfer::excludes::Excludes;
 use crate::transfer::listing::{ListedEntry, Listing};
 use crate::transfer::report::Report;
 use crate::transfer::rest_below;
+use crate::transfer::view::{Right, View};
 
 /// Paths that one request deletes.
 const DELETE_MAX_COUNT: usize = 500;
@@ -26,6 +27,7 @@ pub(super) enum Job {
 pub(super) struct Scan<'a> {
     source: SourceWalk<'a>,
     listing: Listing<'a>,
+    view: View,
     report: &'a Report,
     excludes: &'a Excludes,
     /// Deletes entries that the source does not have.
@@ -39,7 +41,7 @@ pub(super) struct Scan<'a> {
 impl<'a> Scan<'a> {
     pub(super) fn new(
         source: SourceWalk<'a>,
-        listing: Listing<'a>,
+        (listing, view): (Listing<'a>, View),
         report: &'a Report,
         excludes: &'a Excludes,
         deletes: bool,
@@ -47,6 +49,7 @@ impl<'a> Scan<'a> {
         Self {
             source,
             listing,
+            view,
             report,
             excludes,
             deletes,
@@ -134,8 +137,21 @@ impl<'a> Scan<'a> {
             .ignored
             .as_ref()
             .is_some_and(|ignored| is_below(&entry.path, ignored));
-        // A directory may contain excluded files, so its other files are deleted one by one.
-        if is_ignored || self.excludes.covers(&entry.path) || (entry.is_dir && self.excludes.has_patterns()) {
+        // The contents of a directory that must stay are deleted one by one. It may contain excluded files.
+        let must_stay = entry.is_dir && (self.excludes.has_patterns() || self.view.is_fixed(&entry.path));
+        if is_ignored || must_stay || self.excludes.covers(&entry.path) {
+            return Ok(());
+        }
+        if self.deletes && !self.view.allows(Right::Delete, &entry.path) {
+            self.report.leave_out(
+                &entry.path,
+                "only filegrid has it, but this login may not delete it",
+            );
+            while self
+                .listing
+                .next_if(|next| is_below(&next.path, &entry.path))?
+                .is_some()
+            {}
             return Ok(());
         }
         self.report.add_superfluous(&entry.path);
