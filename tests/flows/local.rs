@@ -254,6 +254,40 @@ fn waiting_jobs_follow_renames_and_end_when_superseded_or_given_up() {
 }
 
 #[test]
+fn a_flow_is_blocked_while_its_directory_is_moved_away() {
+    let mut server = Server::start();
+    let flow = Flow::create(
+        &server,
+        json!({"from": {"path": "/acme/in"}, "to": {"path": "/out"}}),
+    );
+    let health = |server: &Server| flow.send(server, "GET", "").json()["status"]["health"].clone();
+    server.put("/acme/in/first.txt", b"1");
+    wait_for_events(&server, "flow.succeeded", 1);
+    // A sender that tidies up is no fault.
+    server.call("/api/delete", json!({"Filelist": ["/acme"]}));
+    server.put("/acme/in/second.txt", b"2");
+    wait_for_events(&server, "flow.succeeded", 2);
+    assert_eq!(health(&server)["state"], "working");
+
+    rename(&server, "/acme", "/acme-ltd");
+    poll_eq!(
+        health(&server)["cause"],
+        "the source directory /acme/in was moved or renamed"
+    );
+    server.put("/acme-ltd/in/third.txt", b"3");
+    server.stop_and_restart();
+    poll_eq!(health(&server)["state"], "blocked");
+    flow.change(&server, json!({"from": {"path": "/acme-ltd/in"}}));
+    wait_for_events(&server, "flow.succeeded", 3);
+    assert_eq!(health(&server)["state"], "working");
+
+    rename(&server, "/acme-ltd/in", "/acme-ltd/old");
+    poll_eq!(health(&server)["state"], "blocked");
+    server.call("/api/mkdir", json!({"Params": "/acme-ltd/in"}));
+    poll_eq!(health(&server)["state"], "working");
+}
+
+#[test]
 #[ignore = "slow"]
 fn a_schedule_waits_and_a_preview_changes_nothing() {
     let server = Server::start();

@@ -11,6 +11,7 @@ use filegrid_tree::{EventKind, TreePath, View};
 use super::flow::Flow;
 use super::job::{JobId, RUN_ROW};
 use super::limits::{JOB_BACKOFF, JOBS_MAX_COUNT, pause_ms};
+use super::moved_source::MovedSource;
 use super::queue::JobQueue;
 use super::search::{Candidate, Findings};
 use super::status::SkippedFiles;
@@ -57,6 +58,7 @@ pub(super) struct Intake<'a> {
     /// Time of the next search that forgets absent local files.
     forget_at: i64,
     failures: u32,
+    pub(super) source: MovedSource<'a>,
 }
 
 impl<'a> Intake<'a> {
@@ -81,6 +83,7 @@ impl<'a> Intake<'a> {
             unsettled: HashMap::new(),
             forget_at: 0,
             failures: 0,
+            source: MovedSource::open(flow, view)?,
         })
     }
 
@@ -284,6 +287,7 @@ impl<'a> Intake<'a> {
         }
         let view = context.client.view();
         for event in &page.events {
+            self.source.note(event);
             if self.search_at.is_none() {
                 self.follow(view.as_ref(), event, queue)?;
             }

@@ -5,6 +5,7 @@
 //! The keys begin with that of the flow:
 //!
 //! - `j`, ID of a job (16): its [`FlowJob`] as JSON. A job has none until it fails or acts at a partner.
+//! - `m`: path of the local source directory as JSON, while that is missing because of a move.
 //! - `r`: time of the last complete run of the schedule, as JSON.
 //!
 //! `memory` has the other rows.
@@ -24,6 +25,7 @@ use super::limits::NAMED_RESULTS_MAX;
 
 pub(super) const JOB_ROW: u8 = b'j';
 pub(super) const TAKEN_ROW: u8 = b's';
+pub(super) const MOVED_ROW: u8 = b'm';
 pub(super) const RUN_ROW: u8 = b'r';
 
 /// ID of a job, which follows from the identity of its source.

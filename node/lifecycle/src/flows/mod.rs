@@ -31,6 +31,7 @@ mod limits;
 mod local_files;
 mod marker;
 mod memory;
+mod moved_source;
 mod names;
 mod open_sources;
 mod plan;

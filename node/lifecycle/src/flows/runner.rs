@@ -210,12 +210,16 @@ impl<'a> Runner<'a> {
         if self.intake.is_current() {
             board.queue.confirm_vanished();
         }
+        let mut changes = Vec::from_iter(self.intake.source.check()?);
+        board.is_source_moved = self.intake.source.is_moved();
         if let Some(time) = self.intake.end_run(&board.queue) {
-            let row = (
+            changes.push((
                 flow.key.row(Consumer::Flow, &[RUN_ROW]),
                 Some(rows::encode(&time)?),
-            );
-            let written = flow.context.events.write(flow.key.association, vec![row]);
+            ));
+        }
+        if !changes.is_empty() {
+            let written = flow.context.events.write(flow.key.association, changes);
             self.tasks.push(written.map(|_| Finished::Other).boxed_local());
         }
         (board.last_run_at, board.next_run_at) = (

@@ -26,6 +26,7 @@ pub(super) struct FlowBoard {
     pub(super) oldest_waiting_at: Option<i64>,
     pub(super) stuck_reason: Option<String>,
     pub(super) skipped: SkippedFiles,
+    pub(super) is_source_moved: bool,
 }
 
 /// Numbers of the files that a search has left alone, by reason.
@@ -122,6 +123,14 @@ impl FlowBoard {
             self.last_error.as_ref().or(self.stuck_reason.as_ref()),
         ) {
             (Some(reason), ..) => JobHealth::stopped(reason),
+            _ if self.is_source_moved => JobHealth::fault(
+                JobState::Blocked,
+                format!(
+                    "the source directory {} was moved or renamed",
+                    plan.shown_source("")
+                ),
+                "give the flow the new path, or create the directory again",
+            ),
             (_, Some((_, job, _)), _) => {
                 let (stage, reason) = job.failure.clone().unwrap_or_default();
                 let file = plan.shown_source(&job.path);

@@ -84,7 +84,7 @@ pub(super) fn message(source: &str, job: &FlowJob) -> Option<String> {
     let advice = match job.state {
         FlowJobState::Waiting | FlowJobState::Running => "the flow tries again by itself",
         FlowJobState::Failed if reason == SUPERSEDED => {
-            "the file was replaced or deleted, so nothing is left to do"
+            "the file was replaced, deleted or moved out of the flow's directory, so nothing is left to do"
         }
         FlowJobState::Failed if reason == GIVEN_UP => "a user has decided that",
         FlowJobState::Failed => "remove the cause and retry the job, or give it up",
