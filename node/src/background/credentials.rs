@@ -1,18 +1,24 @@
 //! Replaces signing keys, sealed secrets and password hashes in the registry, on one shard.
 
 use filegrid_auth as auth;
-use filegrid_base::clock;
 use filegrid_base::error::Error;
+use filegrid_base::{clock, trusted_clock};
 use filegrid_cluster::metadata::MetadataConfig;
 
 use super::{Background, MINUTE, SECOND};
+
+/// Age that no key reaches.
+const NEVER_S: u64 = u32::MAX as u64;
 
 /// Replaces the keys that sign tokens once they are older than `key_rotation_days`.
 pub(super) async fn rotate_keys(shard: &Background) -> Result<(), Error> {
     let (config, registrar) = (&shard.context.config, &shard.context.registrar);
     let step = async || {
-        let age_s = config.raw.key_rotation_days * 86_400;
-        let token_s = config.raw.token_lifetime_s;
+        // A clock that is ahead would date a key in the future, and then remove the key that other nodes sign with.
+        let (age_s, token_s) = match trusted_clock::doubt() {
+            None => (config.raw.key_rotation_days * 86_400, config.raw.token_lifetime_s),
+            Some(_) => (NEVER_S, NEVER_S),
+        };
         if matches!(config.metadata, MetadataConfig::Members { .. }) {
             // The node may have started without contact to the cluster.
             auth::publish_check_value(registrar, clock::now_s()).await?;

@@ -41,6 +41,28 @@ fn a_node_with_a_wrong_clock_gets_its_role_back_only_with_the_right_time() {
 }
 
 #[test]
+#[ignore = "needs faketime"]
+fn a_primary_whose_clock_is_behind_dates_files_by_the_members() {
+    let (mut cluster, clock) = (Cluster::replicated(2, &[]), WallClock::with_offset(-10));
+    let begun_ms = filegrid_common::clock::now_ms();
+    cluster.nodes[0].stop_in_order();
+    cluster.wait_until(|group| group.primary == cluster.ids[1]);
+    // As after ten days without power on a machine that has no hardware clock.
+    let stopped_ms = begun_ms - 10 * filegrid_common::calendar::DAY_MS;
+    std::fs::write(cluster.nodes[0].data().join("clock"), format!("{stopped_ms}\n")).unwrap();
+    cluster.nodes[0].start_again_by(|command| clock.apply(command));
+    cluster.wait_for_primary(1);
+    cluster.nodes[0].wait_for_log("differs from that of most members");
+    cluster.nodes[1].stop_in_order();
+    cluster.wait_until(|group| group.primary == cluster.ids[0]);
+    let node = &cluster.nodes[0];
+    until(200, || node.upload(&[("f", "new", b"1")], None));
+    let created_ms =
+        node.call("/api/list/entries", json!({"path": "/new"}))["items"][0]["createdAt"].as_i64();
+    assert!(created_ms.unwrap() > begun_ms - 60_000, "{created_ms:?}");
+}
+
+#[test]
 #[ignore = "needs loop, mkfs.ext4, root"]
 fn the_alarm_of_a_primary_names_its_full_backup() {
     let mut cluster = Cluster::start(2, &SMALL);

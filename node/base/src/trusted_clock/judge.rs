@@ -32,7 +32,8 @@ impl fmt::Display for ClockDoubt {
                  correct the clock, or run `filegridctl confirm-clock`"
             }
             Self::Members => {
-                "the clock differs from that of most members, so removals by age wait; synchronize the clocks"
+                "the clock differs from that of most members, so removals by age wait, and tokens and links may \
+                 expire too early or too late; synchronize the clocks"
             }
         })
     }
@@ -62,6 +63,8 @@ pub(super) struct Judge {
     /// Moment of the last leap while this process ran.
     leaped: Option<Instant>,
     do_members_disagree: bool,
+    /// Time that most members have reached, while they disagree.
+    members: Option<Reading>,
 }
 
 impl Judge {
@@ -72,6 +75,7 @@ impl Judge {
             last: now,
             leaped: has_leaped.then_some(now.at),
             do_members_disagree: false,
+            members: None,
         }
     }
 
@@ -92,7 +96,7 @@ impl Judge {
             } else {
                 trusted_ms.min(now.wall_ms)
             },
-            latest_ms: trusted_ms.max(now.wall_ms),
+            latest_ms: self.witnessed_ms().max(now.wall_ms),
         }
     }
 
@@ -101,10 +105,18 @@ impl Judge {
         self.trusted.continued_ms(self.last.at)
     }
 
+    /// Returns the latest time of the other witnesses.
+    ///
+    /// The last trusted time misses a downtime, but members do not.
+    fn witnessed_ms(&self) -> i64 {
+        let members_ms = self.members.map(|members| members.continued_ms(self.last.at));
+        self.trusted_ms().max(members_ms.unwrap_or(i64::MIN))
+    }
+
     /// Returns the earliest time that new data may get until the next reading.
     pub(super) fn stamp_min_ms(&self) -> i64 {
         match self.doubt() {
-            Some(_) => self.trusted_ms(),
+            Some(_) => self.witnessed_ms(),
             None => self.trusted_ms().saturating_sub_unsigned(CLOCK_LEAP_MAX_MS),
         }
     }
@@ -160,8 +172,14 @@ impl Judge {
         let (agreeing, majority) = (offsets().filter(is_near).count(), offsets_ms.len() / 2 + 1);
         if offsets().count() - agreeing >= majority {
             self.do_members_disagree = true;
+            let mut sorted: Vec<_> = offsets().collect();
+            sorted.sort_unstable();
+            self.members = sorted.iter().nth_back(majority - 1).map(|offset| Reading {
+                wall_ms: now.wall_ms.saturating_add(**offset),
+                ..now
+            });
         } else if agreeing >= majority {
-            self.do_members_disagree = false;
+            (self.do_members_disagree, self.members) = (false, None);
             if agreeing >= CONFIRMING_MIN_COUNT {
                 self.hear_kernel(now);
             }
@@ -256,6 +274,15 @@ mod tests {
             .judge
             .hear_members(machine.read(), &[Some(0), Some(0), None]);
         assert_eq!(machine.judge.doubt(), None);
+    }
+
+    #[test]
+    fn a_clock_that_has_missed_a_downtime_dates_new_data_by_most_members() {
+        let mut machine = Machine::start(0);
+        let offsets = [Some(10 * DAY_MS), Some(YEAR_MS), Some(0)];
+        machine.judge.hear_members(machine.read(), &offsets);
+        assert_eq!(machine.pass(1000).latest_ms, START_MS + 10 * DAY_MS + 1000);
+        assert_eq!(machine.judge.stamp_min_ms(), START_MS + 10 * DAY_MS + 1000);
     }
 
     proptest! {
