@@ -174,9 +174,12 @@ impl Judge {
                 grace = GROUP_START_GRACE;
             }
             can_serve |= serves;
+            let in_sync = group.in_sync.keys().filter(|node| view.runs(**node)).count() as u64;
             all.push(GroupHealth {
                 id: group.id,
-                in_sync: group.in_sync.keys().filter(|node| view.runs(**node)).count() as u64,
+                in_sync,
+                is_below_minimum: serves
+                    && settings.is_some_and(|settings| in_sync < u64::from(settings.min_in_sync)),
                 wanted: group.wanted(settings).into(),
                 is_reduced: group.is_reduced(settings),
                 has_primary: serves || is_starting,

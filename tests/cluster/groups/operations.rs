@@ -158,6 +158,12 @@ fn changes_need_as_many_copies_as_the_operator_requires() {
     assert_files(node, &[1]);
     let refused = until(503, || node.upload(&[("f", "a", b"1")], None));
     assert!(refused.text().contains("too few nodes could keep a copy"));
+    let status = || node.ask_admin(node.operator_token(), "GET", "/admin/status", &Value::Null);
+    poll(|| {
+        status()
+            .text()
+            .contains("fewer copies than min_in_sync, and refuses changes")
+    });
     cluster.nodes[1].start_again();
     put_files(&cluster.nodes[0], 2);
 }

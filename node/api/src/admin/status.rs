@@ -99,9 +99,10 @@ impl Verdict {
                 .saturating_sub(voters.len() / 2 + 1)
         };
         let spare_members = survey.voters.iter().map(spare).min().unwrap_or(0);
+        let needed = registry.replication().map_or(1, |settings| settings.min_in_sync);
         Self {
             copies,
-            spare_machines: spare_members.min(copies.saturating_sub(1)),
+            spare_machines: spare_members.min(copies.saturating_sub(needed.into())),
         }
     }
 }

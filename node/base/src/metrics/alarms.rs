@@ -383,10 +383,17 @@ fn alarms_of_groups(groups: &[GroupHealth]) -> Vec<Alarm> {
         describe(|group| !group.has_primary, "has no primary that serves its files")
             .map(|text| Alarm::critical("FilegridNoPrimary", text)),
         describe(
-            |group| group.in_sync < group.wanted,
-            "has fewer copies than it should",
+            |group| group.is_below_minimum,
+            "has fewer copies than min_in_sync, and refuses changes",
         )
-        .map(|text| Alarm::warning("FilegridCopiesMissing", text)),
+        .map(|text| Alarm::critical("FilegridCopiesMissing", text))
+        .or_else(|| {
+            describe(
+                |group| group.in_sync < group.wanted,
+                "has fewer copies than it should",
+            )
+            .map(|text| Alarm::warning("FilegridCopiesMissing", text))
+        }),
         describe(
             |group| group.is_reduced,
             "keeps fewer copies than the setting of the cluster",

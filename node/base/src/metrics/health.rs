@@ -100,6 +100,8 @@ pub struct GroupHealth {
     pub wanted: u64,
     /// True if the operator has made that number lower than the setting of the cluster.
     pub is_reduced: bool,
+    /// True if it refuses changes, because fewer replicas are in sync than `min_in_sync`.
+    pub is_below_minimum: bool,
     /// True if a primary serves it.
     pub has_primary: bool,
     /// True if that primary runs in this process.

@@ -4,13 +4,15 @@
 pub(super) fn remedy_for(name: &str) -> &'static str {
     match name.trim_start_matches("Filegrid") {
         "Down" | "NoStatus" => "start the node or repair its network; remove it if it is lost for good",
+        "NotReady" => "if the node is drained, undrain or remove it; otherwise read its log",
         "MemberDown" => "start that member, because the next failure may stop the cluster",
         "NoLeader" => "start the members of the metadata cluster, until most of them run",
         "NoPrimary" => "start a node that has a copy of these files",
-        "CopiesMissing" | "CopiesReduced" => {
-            "start the missing node, or add one; the copies then return by themselves"
+        "CopiesMissing" => {
+            "start the missing node, or add one; if all nodes run, filegridctl group list has the obstacle"
         }
-        "CopiesShareZone" => "add a node in another zone",
+        "CopiesReduced" => "run filegridctl group add",
+        "CopiesShareZone" => "run filegridctl cluster rebalance",
         "DiskLow" | "DiskFillsUp" => "enlarge the disk, empty bins, or move an association to another node",
         "SlowDisk" => "check the disk, and the other programs that use it",
         "ChangesUnshipped" => "check the metadata cluster, and the network to it",
