@@ -51,7 +51,10 @@ impl Machine {
             ),
             cores: std::thread::available_parallelism().map_or(1, usize::from),
             memory_gib: kib.map_or(0, |kib| (kib + (1 << 19)) >> 20),
-            filesystem: first_line("stat", &["-f", "-c", "%T", &directory.to_string_lossy()]),
+            filesystem: first_line(
+                "findmnt",
+                &["-n", "-o", "FSTYPE", "-T", &directory.to_string_lossy()],
+            ),
             kernel: read("/proc/sys/kernel/osrelease").trim().to_owned(),
             congestion_control: read("/proc/sys/net/ipv4/tcp_congestion_control")
                 .trim()

@@ -97,6 +97,7 @@ impl Node {
             .args(["--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0", "--data"])
             .arg(&data)
             .env("FILEGRID_LOG", LOG_FILTER)
+            .env("FILEGRID_TOKEN_LIFETIME_S", "86400")
             .env("FILEGRID_WEBHOOK_NETWORKS", "127.0.0.0/8")
             .envs(variables.iter().copied());
         let mut process = Process::start(&mut command, directory.path())?;
