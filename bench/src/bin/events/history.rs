@@ -25,6 +25,8 @@ const DIRECTORY_COUNT: usize = 100;
 const STEP_COUNT: usize = 10;
 /// Accounts that exist beside the events, for the lists of the pages.
 const ACCOUNT_COUNT: usize = 20_000;
+/// Key of these accounts. Nobody has its private part.
+const PUBLIC_KEY: &str = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIPrYMg2sss/jTGmiBYvQ/FUnzCu/2dTeQy5e6lumg20G";
 /// Repetitions of each search.
 const SEARCH_COUNT: usize = 11;
 /// Time after which the node has stored and packed all events.
@@ -42,7 +44,9 @@ pub(crate) fn measure(environment: &Environment, events: usize) -> Result<String
             users.push(node.create_user().await?);
         }
         let owner = node.log_in().await?;
-        try_join_all((0..USER_COUNT).map(|first| create_accounts(&owner, first))).await?;
+        for part in 0..USER_COUNT {
+            create_accounts(&owner, part).await?;
+        }
         let rounds = events.div_ceil(STEP_COUNT * USER_COUNT * REQUEST_FILES * 2);
         let mut text =
             "| events | MiB of anonymous memory | bytes an event in `tree/` | in `tree.copy` |\n".to_owned();
@@ -112,17 +116,18 @@ pub(crate) fn measure(environment: &Environment, events: usize) -> Result<String
     })
 }
 
-/// Creates a part of the accounts. They have no password, whose hash would take most of the time.
-async fn create_accounts(owner: &Principal, first: usize) -> Result<(), String> {
-    let mut client = owner.client();
-    for number in (first..ACCOUNT_COUNT).step_by(USER_COUNT) {
-        let account = json!({
-            "Username": format!("partner-{number}"), "Email": format!("partner-{number}@example.com"),
-            "Chroot": format!("/partners/{number}"), "AccessRights": "RW",
-        });
-        client.request("POST", "/ftpaccounts/create", &account).await?;
-    }
-    Ok(())
+/// Creates a part of the accounts in one request.
+///
+/// They have a key, since the hash of a password would take long.
+async fn create_accounts(owner: &Principal, part: usize) -> Result<(), String> {
+    let accounts = (part..ACCOUNT_COUNT).step_by(USER_COUNT).map(|number| {
+        let account =
+            json!({"accessRights": "RW", "chroot": format!("/partners/{number}"), "rsaKey": PUBLIC_KEY});
+        (format!("partner-{number}"), account)
+    });
+    let document = json!({"accounts": accounts.collect::<serde_json::Map<_, _>>()});
+    let route = format!("/configurations/part-{part}");
+    owner.client().request("PUT", &route, &document).await.map(drop)
 }
 
 fn path_of(user: usize, round: usize, file: usize) -> String {
