@@ -59,6 +59,7 @@ UNPACKED = {
     "proftpd": "proftpd-core",
     "promtool": "prometheus",
     "pure-pw": "pure-ftpd-common",
+    **dict.fromkeys(["psftp", "puttygen"], "putty-tools"),
     "qemu-aarch64-static": "qemu-user-static",
     PROFTPD_TLS: "proftpd-mod-crypto",
 }

@@ -1,5 +1,6 @@
 //! Tests of SSH logins, session timeouts, and permitted channels.
 
+use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::sync::Arc;
 
@@ -8,7 +9,9 @@ use filegrid_harness::sftp::{
     NAME, OK, PASSWORD, PUT, Sftp, Trusting, account, login, runtime, server, server_with, until,
 };
 use filegrid_harness::{Server, connect, poll_eq, read_until_closed};
+use rsa::signature::Signer as _;
 use russh::client::{self, KeyboardInteractiveAuthResponse};
+use russh::keys::agent::AgentIdentity;
 use russh::keys::{HashAlg, PrivateKeyWithHashAlg, decode_secret_key};
 use serde_json::json;
 
@@ -67,6 +70,91 @@ fn keys_of_all_kinds_open_their_account_alone() {
         }
         // The account has no password, so every password must be rejected.
         assert!(runtime.block_on(login(&server, kind, "")).is_err());
+    }
+}
+
+/// Signs with an RSA key, and drops the first byte of each signature.
+struct ShorteningSigner {
+    key: russh::keys::PrivateKey,
+    dropped: Option<u8>,
+}
+
+impl russh::Signer for ShorteningSigner {
+    type Error = russh::SendError;
+
+    async fn auth_sign(
+        &mut self,
+        _: &AgentIdentity,
+        hash: Option<HashAlg>,
+        request: Vec<u8>,
+    ) -> Result<Vec<u8>, Self::Error> {
+        let string = |bytes: &[u8]| [&u32::try_from(bytes.len()).unwrap().to_be_bytes(), bytes].concat();
+        let signature = (self.key.key_data().rsa().unwrap(), hash).sign(&request);
+        let (first, rest) = signature.as_bytes().split_first().unwrap();
+        self.dropped = Some(*first);
+        let fields = [string(signature.algorithm().as_str().as_bytes()), string(rest)];
+        Ok([request, string(&fields.concat())].concat())
+    }
+}
+
+/// Creates the account `rsa`. At least every fourth signature of its key begins with a zero byte.
+fn account_with_odd_rsa_key(server: &Server) -> russh::keys::PrivateKey {
+    let (private, public) = key(server, "rsa-2058");
+    let new = json!({"Username": "rsa", "RsaKey": public, "Chroot": "/", "AccessRights": "RO"});
+    server.call("/ftpaccounts/create", new);
+    until(|| (runtime().block_on(by_key(server, "rsa", &private, Some(HashAlg::Sha512)))).then_some(()));
+    private
+}
+
+#[test]
+#[ignore = "needs ssh-keygen"]
+fn an_rsa_signature_may_lack_its_first_byte_only_if_that_is_zero() {
+    let (server, runtime) = (server(), runtime());
+    let (key, mut outcomes) = (account_with_odd_rsa_key(&server), BTreeSet::new());
+    let (public, mut signer) = (key.public_key().clone(), ShorteningSigner { key, dropped: None });
+    while outcomes.len() < 2 {
+        let is_in = runtime.block_on(async {
+            let address = ("127.0.0.1", server.port_of("sftp"));
+            let mut session = client::connect(Arc::default(), address, Trusting).await.unwrap();
+            let login = session.authenticate_publickey_with(
+                "rsa",
+                public.clone(),
+                Some(HashAlg::Sha256),
+                &mut signer,
+            );
+            login.await.unwrap().success()
+        });
+        assert_eq!(is_in, signer.dropped.take().unwrap() == 0);
+        outcomes.insert(is_in);
+    }
+}
+
+#[test]
+#[ignore = "needs ssh-keygen, psftp, puttygen"]
+fn putty_logs_in_with_an_rsa_key_each_time() {
+    let server = server();
+    account_with_odd_rsa_key(&server);
+    let home = filegrid_harness::directory(&server, "keys");
+    let putty = |program: &str, arguments: &str| {
+        let mut command = std::process::Command::new(program);
+        command
+            .args(arguments.split(' '))
+            .current_dir(&home)
+            .env("HOME", &home);
+        filegrid_harness::process::assert_success(&run(&mut command))
+    };
+    putty("puttygen", "rsa-2058 -o key.ppk");
+    std::fs::write(home.join("commands"), "pwd\n").unwrap();
+    let host_key = std::fs::read_to_string(server.data().join("ssh/ed25519")).unwrap();
+    let fingerprint = decode_secret_key(&host_key, None)
+        .unwrap()
+        .fingerprint(HashAlg::Sha256);
+    let port = server.port_of("sftp");
+    for _ in 0..20 {
+        putty(
+            "psftp",
+            &format!("-batch -hostkey {fingerprint} -P {port} -i key.ppk -b commands rsa@127.0.0.1"),
+        );
     }
 }
 
