@@ -28,6 +28,7 @@ impl OddServer {
         let directory = tempfile::tempdir().unwrap();
         fs::create_dir_all(directory.path().join("files/archive")).unwrap();
         fs::write(directory.path().join("files/a"), content).unwrap();
+        fs::write(directory.path().join("requests"), "").unwrap();
         let mut command = Command::new("python3");
         command
             .args([SERVER, oddity])
@@ -120,6 +121,8 @@ fn only_refusals_of_the_credentials_fail_the_login() {
         ("login:keyboard-interactive", "wrong", "login", 0),
         ("login:password,publickey", "wrong", "login", 1),
         ("key-drops", "secret", "not done", 0),
+        ("rsa-fixed-hash", "secret", "done", 1),
+        ("rsa-wrong", "secret", "not done", 0),
         ("drops-once", "secret", "done", 2),
         ("password-drops", "wrong", "login", 2),
     ] {

@@ -134,9 +134,19 @@ class Files(paramiko.SFTPServerInterface):
         return SFTP_OK
 
 
+class FixedHashKey(paramiko.RSAKey):
+    """Host key that ignores the negotiated hash."""
+
+    def sign_ssh_data(self, data: bytes, algorithm: str | None = None) -> paramiko.Message:
+        return super().sign_ssh_data(b"other" if ODDITY == "rsa-wrong" else data, "rsa-sha2-256")
+
+
 def main() -> None:
     logging.getLogger("paramiko").addHandler(logging.NullHandler())
-    host_key, user_key = paramiko.ECDSAKey.generate(), io.StringIO()
+    host_key: paramiko.PKey = paramiko.ECDSAKey.generate()
+    if ODDITY.startswith("rsa-"):
+        host_key = FixedHashKey(key=paramiko.RSAKey.generate(2048).key)
+    user_key = io.StringIO()
     paramiko.ECDSAKey.generate().write_private_key(user_key)
     listener = socket.create_server(("127.0.0.1", 0))
     target = {"name": "odd", "kind": "sftp", "host": "127.0.0.1", "port": listener.getsockname()[1], "username": "u"}

@@ -8,7 +8,7 @@ use filegrid_outbound::Connector;
 use filegrid_outbound::limits::OUTBOUND_TIMEOUT;
 use parking_lot::Mutex;
 use russh::client::{self, DisconnectReason, Handle};
-use russh::keys::{HashAlg, PublicKeyOrCertificate};
+use russh::keys::{Algorithm, HashAlg, PublicKeyOrCertificate};
 use tokio::time::{Instant, timeout};
 
 use super::algorithms::{no_common_algorithm, set_algorithms};
@@ -161,6 +161,33 @@ impl SftpConnection {
 
     /// Connects and checks the host key.
     async fn open(&self, end: Arc<Mutex<SessionEnd>>) -> Result<Handle<ServerEvents>, TargetError> {
+        let mut opened = self.shake_hands(None, &end).await?;
+        if matches!(opened, Err(russh::Error::WrongServerSig)) {
+            // Some servers always sign with one RSA hash, which russh accepts only if it was negotiated.
+            for hash in [Some(HashAlg::Sha256), None] {
+                match self.shake_hands(Some(Algorithm::Rsa { hash }), &end).await? {
+                    Err(russh::Error::WrongServerSig | russh::Error::NoCommonAlgo { .. }) => continue,
+                    other => opened = other,
+                }
+                break;
+            }
+        }
+        opened.map_err(|error| match error {
+            russh::Error::UnknownKey => self.unknown_key(),
+            russh::Error::NoCommonAlgo { theirs, .. } => no_common_algorithm(&theirs),
+            russh::Error::KexInit if !self.target.allows_old_algorithms() => TargetError::of_target(
+                "the key exchange with the SFTP server fails; if its groups have only 2048 bits, set oldAlgorithms",
+            ),
+            error => error.into(),
+        })
+    }
+
+    /// Connects, and returns the outcome of the key exchange. `only` is the sole host key algorithm.
+    async fn shake_hands(
+        &self,
+        only: Option<Algorithm>,
+        end: &Arc<Mutex<SessionEnd>>,
+    ) -> Result<Result<Handle<ServerEvents>, russh::Error>, TargetError> {
         let host = if self.target.host.contains(':') {
             format!("[{}]", self.target.host)
         } else {
@@ -172,21 +199,16 @@ impl SftpConnection {
         let (mut config, allows_old) = (config(), self.target.allows_old_algorithms());
         let pinned = expected.as_ref().and_then(|key| key.algorithm.as_ref());
         set_algorithms(&mut config, pinned, allows_old);
+        if let Some(only) = only {
+            config.preferred.key = vec![only].into();
+        }
         let events = ServerEvents {
             expected,
             seen: Arc::clone(&self.seen),
-            end,
+            end: Arc::clone(end),
         };
         let stream = ReadAhead::new(stream, READ_AHEAD_MAX_BYTES);
-        match client::connect_stream(Arc::new(config), stream, events).await {
-            Ok(handle) => Ok(handle),
-            Err(russh::Error::UnknownKey) => Err(self.unknown_key()),
-            Err(russh::Error::NoCommonAlgo { theirs, .. }) => Err(no_common_algorithm(&theirs)),
-            Err(russh::Error::KexInit) if !allows_old => Err(TargetError::of_target(
-                "the key exchange with the SFTP server fails; if its groups have only 2048 bits, set oldAlgorithms",
-            )),
-            Err(error) => Err(error.into()),
-        }
+        Ok(client::connect_stream(Arc::new(config), stream, events).await)
     }
 
     fn unknown_key(&self) -> TargetError {
