@@ -15,10 +15,11 @@ use filegrid_common::registry::{
 };
 use filegrid_common::threads;
 
+use super::key_ring::IdKey;
 use super::limits::{
     RESEAL_BATCH_MAX_BYTES, SEALED_URL_LIFETIME_MS, SECRETS_KEY_SWITCH_MS, SECRETS_KEY_WATCH_INTERVAL,
 };
-use super::secret_box::{IdKey, SecretBox, context_of, key_id_of, secret_mark};
+use super::secret_box::{SecretBox, context_of, key_id_of, secret_mark};
 use super::{RegistryCache, RegistryWriter};
 
 /// Kind of the IDs that URLs of share links have in encrypted form.

@@ -15,7 +15,8 @@
 //! | `login_throttle`, `failed_logins` | delays after failed logins |
 //! | `registry_cache`, `registry_file` | this node's copy of the registry, in memory and on disk |
 //! | `registry_writer`, `registry_inbox`, `bootstrap` | changes of the registry; its first content |
-//! | `secret_box`, `signing_keys`, `key_agreement` | encrypted secrets; keys of tokens; the check of the secrets key |
+//! | `secret_box`, `key_ring`, `key_agreement` | encrypted secrets; the secrets keys; the check that nodes share them |
+//! | `signing_keys` | keys of tokens |
 //! | `operator_token`, `signed_link` | credentials of operators; URLs that need no token |
 //! | `creator`, `account_managers`, `own_uploads` | rights of objects, of account managers, and on own uploads |
 //! | `user_limits`, `client_limits` | limits of a user in the registry; their enforcement |
@@ -32,6 +33,7 @@ mod imported_passwords;
 mod jwt;
 mod key_agreement;
 mod key_replacement;
+mod key_ring;
 pub mod limits;
 mod login;
 mod login_history;

@@ -15,15 +15,10 @@
 //! that the secret belongs to, so a secret cannot be moved to another object. `MARK` is the [`secret_mark`] in
 //! hexadecimal, in a text that a new key has sealed again.
 
-use std::io::ErrorKind;
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, RandomizedNonceKey, UnboundKey};
-use aws_lc_rs::cipher::{AES_256, DecryptingKey, DecryptionContext, EncryptingKey, UnboundCipherKey};
-use aws_lc_rs::digest::{SHA256, digest};
-use aws_lc_rs::hkdf::{HKDF_SHA256, Prk, Salt};
+use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use filegrid_base::error::Error;
@@ -33,12 +28,11 @@ use filegrid_tree::AssociationId;
 use parking_lot::RwLock;
 use uuid::Uuid;
 
+use super::key_ring::{IdKey, KeyRing, SecretsKey};
 use super::signing_keys;
 
 /// Start of every sealed text, with the version of the layout.
 const PREFIX: &str = "v1.";
-/// Length of a key in bytes.
-const KEY_BYTES: usize = 32;
 
 /// Context in which the registry has the derived keys for the URLs of share links.
 const ID_KEY_CONTEXT: &str = "id-key";
@@ -49,27 +43,6 @@ pub struct SecretBox {
     /// File with the key from before this node joined its cluster. It may be missing.
     former_path: Option<PathBuf>,
     ring: RwLock<KeyRing>,
-}
-
-/// Keys that a node has read.
-struct KeyRing {
-    /// Key that seals, one of `keys`.
-    current: Arc<SecretsKey>,
-    /// Keys in the file that all nodes share.
-    keys: Vec<Arc<SecretsKey>>,
-    /// Keys in the former file.
-    former: Vec<Arc<SecretsKey>>,
-}
-
-/// Derived key that encrypts the IDs of one kind of object.
-pub(super) struct IdKey([u8; KEY_BYTES]);
-
-/// Key of a file.
-struct SecretsKey {
-    id: String,
-    cipher: RandomizedNonceKey,
-    /// Key from which those of files are derived.
-    derivation: Prk,
 }
 
 impl SecretBox {
@@ -216,18 +189,13 @@ impl SecretBox {
     ///
     /// [`Error::Internal`] if the key is missing, or the cipher fails.
     pub fn file_cipher(&self, key_id: &str, purpose: &str, salt: &[u8; 32]) -> Result<LessSafeKey, Error> {
-        let failed = |_| Error::Internal(format!("cannot derive the key of a {purpose}"));
-        let mut key = [0; KEY_BYTES];
-        let info = [purpose.as_bytes(), salt.as_slice()];
         let base = self
             .find(key_id)
             .ok_or_else(|| Error::Internal(self.missing_key(purpose, key_id)))?;
-        let derived = base.derivation.expand(&info, HKDF_SHA256);
-        derived
-            .and_then(|derived| derived.fill(&mut key))
-            .map_err(failed)?;
-        let key = UnboundKey::new(&AES_256_GCM, &key).map_err(failed)?;
-        Ok(LessSafeKey::new(key))
+        let key = base.derive(&[purpose.as_bytes(), salt]);
+        key.and_then(|key| UnboundKey::new(&AES_256_GCM, &key).ok())
+            .map(LessSafeKey::new)
+            .ok_or_else(|| Error::Internal(format!("cannot derive the key of a {purpose}")))
     }
 
     /// Returns a digest from which nobody can guess the text without the secrets key.
@@ -236,15 +204,10 @@ impl SecretBox {
     ///
     /// [`Error::Internal`] if the derivation fails.
     pub fn keyed_digest(&self, purpose: &str, text: &str) -> Result<String, Error> {
-        let (key, info, mut bytes) = (
-            self.current(),
-            [purpose, "\0", text].map(str::as_bytes),
-            [0; KEY_BYTES],
-        );
-        let derived = key.derivation.expand(&info, HKDF_SHA256);
-        (derived.and_then(|derived| derived.fill(&mut bytes)))
-            .map_err(|_| Error::Internal(format!("cannot compute the digest of a {purpose}")))?;
-        Ok(URL_SAFE_NO_PAD.encode(bytes))
+        let bytes = self.current().derive(&[purpose, "\0", text].map(str::as_bytes));
+        bytes
+            .map(|bytes| URL_SAFE_NO_PAD.encode(bytes))
+            .ok_or_else(|| Error::Internal(format!("cannot compute the digest of a {purpose}")))
     }
 
     /// Encrypts a random ID to a text of 22 characters for URLs. Equal IDs have equal texts.
@@ -330,64 +293,6 @@ impl SecretBox {
     }
 }
 
-impl KeyRing {
-    /// Reads the files; `None` if that in `path` does not exist.
-    fn read(path: &Path, former: Option<&Path>) -> Result<Option<Self>, String> {
-        let former = former.map(SecretsKey::read).transpose()?.unwrap_or_default();
-        let keys = SecretsKey::read(path)?;
-        Ok(keys.first().cloned().map(|current| Self {
-            current,
-            keys,
-            former,
-        }))
-    }
-
-    fn all(&self) -> Vec<Arc<SecretsKey>> {
-        self.keys.iter().chain(&self.former).cloned().collect()
-    }
-
-    fn find(&self, id: &str) -> Option<&Arc<SecretsKey>> {
-        self.keys.iter().chain(&self.former).find(|key| key.id == id)
-    }
-
-    /// Makes a key the current one. Returns false if the shared file lacks it.
-    fn choose(&mut self, id: &str) -> bool {
-        let found = self.keys.iter().find(|key| key.id == id);
-        found.map(|key| self.current = Arc::clone(key)).is_some()
-    }
-
-    /// Takes the operator's choice, or else the key of the signing keys, whichever line has it.
-    fn follow(&mut self, registry: &Registry) {
-        let chosen = registry.secrets_key().map(|choice| choice.current.as_str());
-        let in_use = registry
-            .keys()
-            .iter()
-            .rev()
-            .filter_map(|key| key_id_of(&key.pkcs8));
-        chosen.into_iter().chain(in_use).any(|id| self.choose(id));
-    }
-}
-
-impl IdKey {
-    // One block with a random ID needs no further mode than ECB: nothing in it repeats.
-    pub(super) fn encrypt(&self, id: Uuid) -> Result<String, Error> {
-        let mut block = *id.as_bytes();
-        let key = UnboundCipherKey::new(&AES_256, &self.0).and_then(EncryptingKey::ecb);
-        key.and_then(|key| key.encrypt(&mut block))
-            .map_err(|_| Error::Internal("cannot encrypt an ID: the cipher has failed".to_owned()))?;
-        Ok(URL_SAFE_NO_PAD.encode(block))
-    }
-
-    pub(super) fn decrypt(&self, text: &str) -> Option<Uuid> {
-        let mut block: [u8; 16] = URL_SAFE_NO_PAD.decode(text).ok()?.try_into().ok()?;
-        let key = UnboundCipherKey::new(&AES_256, &self.0)
-            .and_then(DecryptingKey::ecb)
-            .ok()?;
-        key.decrypt(&mut block, DecryptionContext::None).ok()?;
-        Some(Uuid::from_bytes(block))
-    }
-}
-
 /// Returns the context of the [sealed texts](Row::sealed_texts) of a row.
 pub(super) fn context_of(row: &RowKey) -> String {
     match row {
@@ -438,64 +343,10 @@ fn split(sealed: &str) -> Option<(&str, &str)> {
     sealed.strip_prefix(PREFIX)?.split_once('.')
 }
 
-impl SecretsKey {
-    /// Reads the keys of a file; none if it does not exist.
-    fn read(path: &Path) -> Result<Vec<Arc<Self>>, String> {
-        let unusable = |why: &dyn std::fmt::Display| format!("cannot use {}: {why}", path.display());
-        let text = match filegrid_common::text_file::read(path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
-            text => text.map_err(|error| unusable(&error))?,
-        };
-        let mode = std::fs::metadata(path).map_err(|error| unusable(&error))?;
-        let mode = mode.permissions().mode() & 0o777;
-        if mode & 0o007 != 0 {
-            return Err(unusable(&format_args!(
-                "all users can read it (mode {mode:o}); run chmod 600"
-            )));
-        }
-        let keys = text
-            .split_whitespace()
-            .map(|line| Self::new(&parse(line)?).map(Arc::new));
-        let keys: Option<Vec<_>> = keys.collect();
-        keys.filter(|keys| !keys.is_empty())
-            .ok_or_else(|| unusable(&"expected a key of 64 hexadecimal digits on each line"))
-    }
-
-    fn new(key: &[u8; KEY_BYTES]) -> Option<Self> {
-        let hash = digest(&SHA256, key);
-        let id = hash.as_ref().iter().take(4).map(|byte| format!("{byte:02x}"));
-        Some(Self {
-            id: id.collect(),
-            cipher: RandomizedNonceKey::new(&AES_256_GCM, key).ok()?,
-            derivation: Salt::none(HKDF_SHA256).extract(key),
-        })
-    }
-
-    /// Returns the key for the IDs of a kind of object; `None` if the cipher fails.
-    fn id_key(&self, purpose: &str) -> Option<IdKey> {
-        let mut key = [0; KEY_BYTES];
-        let info = [b"id/".as_slice(), purpose.as_bytes()];
-        let derived = self.derivation.expand(&info, HKDF_SHA256).ok()?;
-        derived.fill(&mut key).ok()?;
-        Some(IdKey(key))
-    }
-}
-
-/// Parses a line of a key file.
-fn parse(text: &str) -> Option<[u8; KEY_BYTES]> {
-    // `from_str_radix` alone would accept signs.
-    if text.len() != 2 * KEY_BYTES || !text.bytes().all(|digit| digit.is_ascii_hexdigit()) {
-        return None;
-    }
-    let mut key = [0; KEY_BYTES];
-    for (byte, at) in key.iter_mut().zip((0_usize..).step_by(2)) {
-        *byte = u8::from_str_radix(text.get(at..at + 2)?, 16).ok()?;
-    }
-    Some(key)
-}
-
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::PermissionsExt as _;
+
     use filegrid_common::registry::{Resource, ResourceKind, SigningKey};
     use filegrid_tree::AssociationId;
 
