@@ -2,7 +2,7 @@
 
 use filegrid_common::calendar::DAY_MS;
 use filegrid_harness::machine::WallClock;
-use filegrid_harness::{Server, poll_eq, poll_for};
+use filegrid_harness::{Patience, Server, poll_eq, poll_for};
 use serde_json::{Value, json};
 
 /// A node with a wall clock of its own, and a rule that deletes files after 30 days.
@@ -92,4 +92,29 @@ fn files_that_arrive_while_the_clock_is_behind_are_not_old() {
     assert_eq!(site.server.get("/f").status, 200);
     let stored = std::fs::read_to_string(site.server.data().join("clock")).unwrap();
     assert!(stored.split_whitespace().next().unwrap().parse::<i64>().unwrap() > begun_ms - DAY_MS);
+}
+
+#[test]
+#[ignore = "needs faketime"]
+fn signing_keys_do_not_age_by_a_clock_that_is_doubted() {
+    let count_keys = |site: &Site| {
+        site.read("/.well-known/jwks.json")["keys"]
+            .as_array()
+            .unwrap()
+            .len()
+    };
+    // A node looks at the age of its keys once a minute, so the first one does so before the second.
+    let (mut doubting, mut trusting) = (Site::start(), Site::start());
+    doubting.set_clock(365);
+    trusting.set_clock(365);
+    let server = &trusting.server;
+    let confirmed = server.ask_admin(
+        server.operator_token(),
+        "POST",
+        "/admin/clock/confirm",
+        &Value::Null,
+    );
+    assert_eq!(confirmed.status, 200);
+    Patience::new(500, 120).poll(|| (count_keys(&trusting) > 1).then_some(()).ok_or("no new key"));
+    assert_eq!(count_keys(&doubting), 1);
 }

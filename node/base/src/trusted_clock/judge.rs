@@ -62,7 +62,6 @@ pub(super) struct Judge {
     last: Reading,
     /// Moment of the last leap while this process ran.
     leaped: Option<Instant>,
-    do_members_disagree: bool,
     /// Time that most members have reached, while they disagree.
     members: Option<Reading>,
 }
@@ -74,7 +73,6 @@ impl Judge {
             trusted: Reading { wall_ms, ..now },
             last: now,
             leaped: has_leaped.then_some(now.at),
-            do_members_disagree: false,
             members: None,
         }
     }
@@ -91,7 +89,7 @@ impl Judge {
         let trusted_ms = self.trusted_ms();
         TrustedTime {
             // The last trusted time may be as wrong as the clock, as on a new machine.
-            earliest_ms: if self.do_members_disagree {
+            earliest_ms: if self.members.is_some() {
                 0
             } else {
                 trusted_ms.min(now.wall_ms)
@@ -123,7 +121,7 @@ impl Judge {
 
     pub(super) fn doubt(&self) -> Option<ClockDoubt> {
         let (wall_ms, trusted_ms) = (self.last.wall_ms, self.trusted_ms());
-        if self.do_members_disagree {
+        if self.members.is_some() {
             Some(ClockDoubt::Members)
         } else if wall_ms.abs_diff(trusted_ms) <= CLOCK_LEAP_MAX_MS {
             None
@@ -137,7 +135,7 @@ impl Judge {
     /// Trusts the wall clock, unless most members disagree.
     pub(super) fn confirm(&mut self, now: Reading) -> Result<(), ClockDoubt> {
         self.observe(now);
-        if self.do_members_disagree {
+        if self.members.is_some() {
             return Err(ClockDoubt::Members);
         }
         self.trusted = now;
@@ -153,14 +151,14 @@ impl Judge {
     /// Returns true if the clock is far ahead, and no downtime explains that.
     pub(super) fn is_refuted_ahead(&self) -> bool {
         let is_ahead = self.last.wall_ms > self.trusted_ms().saturating_add_unsigned(CLOCK_LEAP_MAX_MS);
-        is_ahead && (self.has_just_leaped() || self.do_members_disagree)
+        is_ahead && (self.has_just_leaped() || self.members.is_some())
     }
 
     /// Notes that the kernel reports a synchronized clock.
     pub(super) fn hear_kernel(&mut self, now: Reading) {
         self.observe(now);
         // A time server that is wrong has the same effect on each machine, and somebody corrects it soon.
-        if !self.has_just_leaped() && !self.do_members_disagree {
+        if !self.has_just_leaped() && self.members.is_none() {
             self.trusted = now;
         }
     }
@@ -171,7 +169,6 @@ impl Judge {
         let is_near = |offset: &&i64| offset.unsigned_abs() <= MEMBER_CLOCK_DIFFERENCE_MAX_MS;
         let (agreeing, majority) = (offsets().filter(is_near).count(), offsets_ms.len() / 2 + 1);
         if offsets().count() - agreeing >= majority {
-            self.do_members_disagree = true;
             let mut sorted: Vec<_> = offsets().collect();
             sorted.sort_unstable();
             self.members = sorted.iter().nth_back(majority - 1).map(|offset| Reading {
@@ -179,7 +176,7 @@ impl Judge {
                 ..now
             });
         } else if agreeing >= majority {
-            (self.do_members_disagree, self.members) = (false, None);
+            self.members = None;
             if agreeing >= CONFIRMING_MIN_COUNT {
                 self.hear_kernel(now);
             }
