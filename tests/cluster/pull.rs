@@ -1,11 +1,15 @@
 //! Tests of `filegridctl pull`.
 
 use std::fs;
+use std::io::{Read as _, Write as _};
+use std::net::{Shutdown, TcpListener, TcpStream};
 use std::os::unix::fs::{MetadataExt as _, symlink};
+use std::sync::{Arc, OnceLock, mpsc};
 
 use filegrid_harness::{Server, blobs, poll_eq, random_bytes};
 use serde_json::{Value, json};
 
+use super::operator::PATIENCE;
 use super::transfers::{Machine, StallingLink, assert_equal, assert_followed, count, local_tree, write};
 
 const MIB: usize = 1 << 20;
@@ -244,6 +248,49 @@ fn deletions_spare_what_a_login_may_not_list_or_delete() {
     assert_eq!(pushed["leftOut"][0]["path"], "/prices/list");
     let statuses = ["/acme/in/sent", "/prices/list", "/acme/in/done/a", "/acme/out/b"];
     assert_eq!(statuses.map(|path| server.get(path).status), [200, 200, 404, 404]);
+}
+
+#[test]
+fn a_pull_deletes_nothing_if_its_rights_change_before_the_list() {
+    let server = Server::start();
+    server.put("/acme/old/in/a", b"1");
+    server.put("/acme/old/b", b"1");
+    let mut machine = partner(&server, json!([]));
+    machine.pull(&[]);
+    let proxy = TcpListener::bind("127.0.0.1:0").unwrap();
+    machine.ports = vec![proxy.local_addr().unwrap().port()];
+    let (port, (arrivals, arrived), gate) = (server.port, mpsc::channel(), Arc::new(OnceLock::new()));
+    let opened = Arc::clone(&gate);
+    // Holds the requests for the list back until the gate is open.
+    std::thread::spawn(move || {
+        for mut near in proxy.incoming().flatten() {
+            let mut far = TcpStream::connect(("127.0.0.1", port)).unwrap();
+            let [mut from, mut to] = [&far, &near].map(|end| end.try_clone().unwrap());
+            std::thread::spawn(move || std::io::copy(&mut from, &mut to));
+            let (arrivals, gate, mut buffer) = (arrivals.clone(), Arc::clone(&gate), [0; 4096]);
+            std::thread::spawn(move || {
+                while let Ok(length @ 1..) = near.read(&mut buffer) {
+                    if buffer.starts_with(b"POST /api/list/tree") {
+                        arrivals.send(()).unwrap();
+                        gate.wait();
+                    }
+                    far.write_all(&buffer[..length])?;
+                }
+                far.shutdown(Shutdown::Write)
+            });
+        }
+    });
+    let message = std::thread::scope(|scope| {
+        let pull = scope.spawn(|| machine.fail(&["pull", "/old", "copy", "--delete"]));
+        arrived.recv_timeout(PATIENCE).unwrap();
+        let change = json!({"Id": 1, "Folders": [{"name": "old/in", "rights": ["upload"]}]});
+        let status = server.ask(&server.token, "PATCH", "/ftpaccounts", &change).status;
+        opened.set(()).unwrap();
+        assert_eq!(status, 200);
+        pull.join().unwrap()
+    });
+    assert!(message.contains("rights of the login have changed"), "{message}");
+    assert!(machine.copy.join("in/a").exists());
 }
 
 #[test]

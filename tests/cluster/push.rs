@@ -119,6 +119,25 @@ fn an_account_pushes_with_its_own_rights() {
 
 #[test]
 #[ignore = "slow"]
+fn the_bytes_of_a_refused_file_do_not_count_as_resumed() {
+    let server = Server::start();
+    server.add_account("bert", "a long password", "/bert", "WO");
+    server.put("/bert/old/large", b"1");
+    let mut machine = Machine::new(&server);
+    machine.login = vec![
+        ("USERNAME", "bert".to_owned()),
+        ("PASSWORD", "a long password".to_owned()),
+    ];
+    write(&machine.source, "large", &vec![0; 70 * MIB], TIME_MS);
+    let pushed = machine.push(&[]);
+    assert_eq!(
+        (&pushed["leftOut"][0]["path"], &pushed["resumedBytes"]),
+        (&json!("/large"), &json!(0))
+    );
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_killed_push_continues_its_large_file_unless_that_has_changed() {
     let server = Server::start();
     let mut machine = Machine::new(&server);

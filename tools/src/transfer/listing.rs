@@ -76,17 +76,25 @@ impl<'a> Listing<'a> {
     }
 
     /// Begins a list that contains the change `after`, or else all changes from before this call.
-    pub(super) fn open(server: &'a Server, top: &str, after: Option<String>) -> Result<Self, TransferError> {
+    ///
+    /// Each page fails if the login no longer has `view`, because files would seem to be gone.
+    pub(super) fn open(
+        server: &'a Server,
+        view: &View,
+        top: &str,
+        after: Option<String>,
+    ) -> Result<Self, TransferError> {
         let (begun, top) = (now(), top.to_owned());
         let mut listing = Self {
             top,
             after,
+            view_id: view.view_id.clone(),
             ..Self::empty(server)
         };
         loop {
             let waited = now() - begun;
             let lag = match listing.request_page() {
-                // The list of another node than the home can lack a new directory.
+                // Before version 0.4.1, a node that is not the home reports a new directory as missing.
                 Err(error) if error.kind == ErrorKind::Missing && listing.after.is_none() => {
                     listing.check_at_home()?;
                     waited + LAG_PAUSE
@@ -111,14 +119,6 @@ impl<'a> Listing<'a> {
             .page
             .pop_front_if(|entry| entry.is_dir && entry.path == *top);
         Ok(listing)
-    }
-
-    /// Makes the list fail if a view from before its beginning changes.
-    ///
-    /// Files would seem to be gone otherwise.
-    pub(super) fn bound_to(mut self, view: &View) -> Result<Self, TransferError> {
-        self.view_id.clone_from(&view.view_id);
-        self.check_view().map(|()| self)
     }
 
     fn check_view(&self) -> Result<(), TransferError> {

@@ -2,6 +2,7 @@
 //!
 //! A list does not show them: it has a folder without the right `list` as empty.
 
+use filegrid_common::registry::{Access, Right, Rights};
 use serde::Deserialize;
 
 use super::error::{ErrorKind, TransferError};
@@ -14,7 +15,8 @@ use super::server::{Server, accept, read_json};
 pub(super) struct View {
     /// Changes with the root, the folders and the rights. Nodes before version 0.4 have none.
     pub(super) view_id: Option<String>,
-    access_rights: Option<String>,
+    access_rights: Option<Access>,
+    /// Names of rights. A later version may know more of them.
     rights: Option<Vec<String>>,
     folders: Vec<Folder>,
     /// Directory of the transfer on the server; empty for the root.
@@ -26,13 +28,6 @@ pub(super) struct View {
 struct Folder {
     name: String,
     rights: Vec<String>,
-}
-
-/// Right that decides what a transfer may conclude or do.
-#[derive(Clone, Copy)]
-pub(super) enum Right {
-    List,
-    Delete,
 }
 
 impl View {
@@ -52,17 +47,15 @@ impl View {
 
     /// Returns true if the login has a right at a path in the transfer.
     pub(super) fn allows(&self, right: Right, path: &str) -> bool {
-        let (name, implied_by) = match right {
-            Right::List => ("list", &["RO", "RW"][..]),
-            Right::Delete => ("delete", &["RW"][..]),
-        };
         let path = format!("{}{path}", self.base);
         let path = path.trim_start_matches('/');
         let around = (self.folders.iter()).filter(|folder| rest_below(path, &folder.name).is_some());
         let nearest = around.max_by_key(|folder| folder.name.len());
         match nearest.map(|folder| &folder.rights).or(self.rights.as_ref()) {
-            Some(rights) => rights.iter().any(|granted| granted == name),
-            None => (self.access_rights.as_deref()).is_none_or(|access| implied_by.contains(&access)),
+            Some(rights) => rights.iter().any(|granted| granted == right.name()),
+            None => self
+                .access_rights
+                .is_none_or(|access| Rights::from(access).has(right)),
         }
     }
 

@@ -170,11 +170,13 @@ impl<'a> Changes<'a> {
     /// If that has gone, a later event tells where.
     fn compare(&self, path: &str) -> Result<(), TransferError> {
         let copied =
-            Listing::open(self.pull.server, path, None).and_then(|mut listing| match listing.take_file() {
-                Some(_) => Ok(()),
-                // A replacement with the same size and time may have moved before its download.
-                None => self.pull.copy_tree(path, listing, true),
-            });
+            Listing::open(self.pull.server, &self.pull.view, path, None).and_then(
+                |mut listing| match listing.take_file() {
+                    Some(_) => Ok(()),
+                    // A replacement with the same size and time may have moved before its download.
+                    None => self.pull.copy_tree(path, listing, true),
+                },
+            );
         copied.or_else(|error| {
             if error.kind == ErrorKind::Missing {
                 Ok(())
@@ -210,7 +212,7 @@ impl<'a> Changes<'a> {
     fn remove(&mut self, path: &str, is_directory: bool) -> Result<(), TransferError> {
         let pull = self.pull;
         // The folders of an account stay, and those that show other directories keep their files.
-        if is_directory && pull.view.read().is_fixed(path) {
+        if is_directory && pull.view.is_fixed(path) {
             return self.compare(path);
         }
         self.pending.remove(path);

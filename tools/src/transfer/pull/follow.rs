@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::changes::{Changes, Event};
-use super::{Printer, Pull, check_view, list};
+use super::{Printer, Pull, check_may_list, list};
 use crate::transfer::error::TransferError;
 use crate::transfer::excludes::CURSOR_FILE;
 use crate::transfer::server::{accept, encode, read_json};
@@ -58,7 +58,7 @@ pub(in crate::transfer) fn follow(
             has_failed,
         }),
     )?;
-    let follower = Follower {
+    let mut follower = Follower {
         pull,
         options,
         prints_json,
@@ -70,23 +70,24 @@ pub(in crate::transfer) fn follow(
         transfer.deletes
     ])
     .to_string();
-    let run = || {
-        let view = View::request(server)?;
-        let is_own =
-            |saved: &Position| saved.source == source && !view.differs_from(saved.view_id.as_deref());
+    let mut run = || {
+        follower.pull.set_view(View::request(server)?);
+        let is_own = |saved: &Position| {
+            saved.source == source && !follower.pull.view.differs_from(saved.view_id.as_deref())
+        };
         let mut position = match follower.load().filter(is_own) {
             Some(saved) if saved.is_complete && !transfer.verifies => saved,
             saved => follower.compare(&source, saved.is_none())?,
         };
         loop {
             let page = follower.request_page(&position.cursor, WAIT_S);
-            let view = View::request(server)?;
+            follower.pull.set_view(View::request(server)?);
+            let view = &follower.pull.view;
             if view.differs_from(position.view_id.as_deref()) {
                 position = follower.compare(&source, true)?;
                 continue;
             }
             position.view_id = position.view_id.or_else(|| view.view_id.clone());
-            follower.pull.set_view(view);
             match page {
                 Ok(page) if page.cursor == position.cursor => {}
                 Ok(page) => {
@@ -107,11 +108,9 @@ impl Follower<'_> {
     /// Copies the whole directory, and returns the position from which the feed continues it.
     fn compare(&self, source: &str, is_first: bool) -> Result<Position, String> {
         let (source, cursor) = (source.to_owned(), self.request_page("now", 0)?.cursor);
-        let view = View::request(self.pull.server)?;
-        check_view(&view, self.options)?;
-        let view_id = view.view_id.clone();
-        self.pull.set_view(view);
-        let mut listing = list(self.pull.server, self.options)?;
+        let view = &self.pull.view;
+        check_may_list(view, self.options)?;
+        let mut listing = list(self.pull.server, view, self.options)?;
         if listing.take_file().is_some() {
             return Err("it is a file; name its directory".to_owned());
         }
@@ -121,7 +120,7 @@ impl Follower<'_> {
         self.pull.copy_tree("", listing, self.options.transfer.verifies)?;
         let mut position = Position {
             source,
-            view_id,
+            view_id: view.view_id.clone(),
             cursor,
             is_complete: true,
         };

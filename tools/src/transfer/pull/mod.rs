@@ -12,7 +12,6 @@ use std::io::{self, Write as _};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use filegrid_common::safe_text::{escape, escape_json};
-use parking_lot::RwLock;
 use serde_json::json;
 
 use self::destination::Destination;
@@ -37,7 +36,7 @@ struct Pull<'a> {
     destination: Destination,
     excludes: Excludes,
     /// Rights of the login when the last list began.
-    view: RwLock<View>,
+    view: View,
     report: Report,
     /// `None` unless each change is printed.
     printer: Option<Printer>,
@@ -130,14 +129,14 @@ impl Batcher {
 pub(super) fn once(mut server: Server, options: &PullOptions) -> Result<CommandOutput, String> {
     let begun = now();
     let view = View::request(&server)?;
-    let mut listing = list(&server, options)?;
+    let mut listing = list(&server, &view, options)?;
     let Some(mut file) = listing.take_file() else {
-        check_view(&view, options)?;
-        let pull = Pull::new(&server, options, None)?;
+        check_may_list(&view, options)?;
+        let mut pull = Pull::new(&server, options, None)?;
         pull.set_view(view);
         pull.check_source(&mut listing, options)?;
         let sizes = || {
-            let mut listing = Listing::open(&server, "", None).ok()?;
+            let mut listing = Listing::open(&server, &pull.view, "", None).ok()?;
             let entries = std::iter::from_fn(move || listing.next().ok()?);
             let files = entries.filter(|entry| !entry.is_dir && !pull.excludes.covers(&entry.path));
             Some(files.map(|file| file.size))
@@ -162,12 +161,12 @@ pub(super) fn once(mut server: Server, options: &PullOptions) -> Result<CommandO
 }
 
 /// Begins the list of the whole transfer.
-fn list<'s>(server: &'s Server, options: &PullOptions) -> Result<Listing<'s>, String> {
-    Listing::open(server, "", None).map_err(|cause| format!("cannot list {}: {cause}", options.path))
+fn list<'s>(server: &'s Server, view: &View, options: &PullOptions) -> Result<Listing<'s>, String> {
+    Listing::open(server, view, "", None).map_err(|cause| format!("cannot list {}: {cause}", options.path))
 }
 
 /// Fails if the login may list nothing of the transfer.
-fn check_view(view: &View, options: &PullOptions) -> Result<(), String> {
+fn check_may_list(view: &View, options: &PullOptions) -> Result<(), String> {
     if view.is_blind() {
         return Err(format!(
             "cannot list {}: this login lacks the right `list` there",
@@ -184,15 +183,15 @@ impl<'a> Pull<'a> {
             options: &options.transfer,
             excludes: Excludes::new(&options.transfer.excludes)?,
             destination: Destination::open(&options.directory, options.transfer.is_dry_run)?,
-            view: RwLock::default(),
+            view: View::default(),
             report: Report::default(),
             printer,
         })
     }
 
-    fn set_view(&self, view: View) {
+    fn set_view(&mut self, view: View) {
         self.report.note_unlisted(&view, &self.excludes);
-        *self.view.write() = view;
+        self.view = view;
     }
 
     /// Refuses to delete all local files because the server has none.
@@ -216,7 +215,6 @@ impl<'a> Pull<'a> {
 
     /// Makes the local directory `top` equal to its list.
     fn copy_tree(&self, top: &str, listing: Listing<'_>, verifies: bool) -> Result<(), TransferError> {
-        let listing = listing.bound_to(&self.view.read())?;
         let mut scan = Scan::new(self, top, listing, verifies)?;
         self.fetch_all(|| scan.next_job())
     }

@@ -7,6 +7,7 @@ use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
 use filegrid_common::clock::now_ms;
+use filegrid_common::registry::Right;
 use rustix::fs::FileType;
 
 use super::destination::LocalEntry;
@@ -16,7 +17,6 @@ use crate::transfer::excludes::is_unfinished;
 use crate::transfer::limits::RESUMABLE_LIFETIME;
 use crate::transfer::listing::{ListedEntry, Listing};
 use crate::transfer::names::SortedNames;
-use crate::transfer::view::Right;
 use crate::transfer::{rest_below, split_path};
 
 pub(super) struct Scan<'a> {
@@ -227,7 +227,7 @@ impl Pull<'_> {
     pub(super) fn pass(&self, entry: &LocalEntry, path: &str) -> io::Result<()> {
         let passed = if is_unfinished(split_path(path).1) {
             self.remove_if_abandoned(entry)
-        } else if self.excludes.covers(path) || !self.view.read().allows(Right::List, path) {
+        } else if self.excludes.covers(path) || !self.view.allows(Right::List, path) {
             Ok(())
         } else {
             self.report.add_superfluous(path);

@@ -40,6 +40,7 @@ pub(crate) struct Source<'a> {
 /// Push whose work several threads share.
 struct Push<'a> {
     server: &'a Server,
+    view: &'a View,
     report: &'a Report,
     options: &'a TransferOptions,
     forms: Forms<'a>,
@@ -83,7 +84,7 @@ impl<'a> Source<'a> {
     pub(crate) fn push(&self, server: &Server) -> Result<CommandOutput, String> {
         let (begun, report, walk) = (now(), &Report::default(), self.walk()?);
         let view = View::request(server)?;
-        let listing = (self.list(server, walk.top(), report)).and_then(|listing| listing.bound_to(&view));
+        let listing = self.list(server, &view, walk.top(), report);
         let listing =
             listing.map_err(|cause| format!("cannot upload to the directory on the server: {cause}"))?;
         if view.is_blind() {
@@ -91,15 +92,10 @@ impl<'a> Source<'a> {
         } else {
             report.note_unlisted(&view, &self.excludes);
         }
-        let mut scan = Scan::new(
-            walk,
-            (listing, view),
-            report,
-            &self.excludes,
-            self.options.deletes,
-        );
+        let mut scan = Scan::new(walk, listing, &view, report, &self.excludes, self.options.deletes);
         let push = Push {
             server,
+            view: &view,
             report,
             options: self.options,
             forms: Forms::new(server),
@@ -118,14 +114,20 @@ impl<'a> Source<'a> {
     }
 
     /// Creates the directory on the server, and begins its list.
-    fn list<'s>(&self, server: &'s Server, top: &str, report: &Report) -> Result<Listing<'s>, TransferError> {
+    fn list<'s>(
+        &self,
+        server: &'s Server,
+        view: &View,
+        top: &str,
+        report: &Report,
+    ) -> Result<Listing<'s>, TransferError> {
         let options = self.options;
         let after = if options.is_dry_run {
             None
         } else {
             server.create_directory("")?
         };
-        match Listing::open(server, top, after) {
+        match Listing::open(server, view, top, after) {
             Err(error) if error.kind == ErrorKind::Missing => Ok(Listing::empty(server)),
             Err(error) if error.kind == ErrorKind::NoScope && !options.deletes && !options.verifies => {
                 report.is_uncompared.store(true, Ordering::Relaxed);

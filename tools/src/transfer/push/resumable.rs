@@ -237,7 +237,7 @@ impl<'a> ResumableUpload<'a> {
                 server.own_path(&self.file.path).unwrap_or_default(),
                 self.file.state,
             );
-            let listed = Listing::open(server, path, None)
+            let listed = Listing::open(server, self.push.view, path, None)
                 .ok()
                 .and_then(|mut listing| listing.take_file());
             if listed

@@ -2,13 +2,15 @@
 
 use std::cmp::Ordering;
 
+use filegrid_common::registry::Right;
+
 use super::source::{SourceEntry, SourceFile, SourceWalk};
 use crate::transfer::error::TransferError;
 use crate::transfer::excludes::Excludes;
 use crate::transfer::listing::{ListedEntry, Listing};
 use crate::transfer::report::Report;
 use crate::transfer::rest_below;
-use crate::transfer::view::{Right, View};
+use crate::transfer::view::View;
 
 /// Paths that one request deletes.
 const DELETE_MAX_COUNT: usize = 500;
@@ -27,7 +29,7 @@ pub(super) enum Job {
 pub(super) struct Scan<'a> {
     source: SourceWalk<'a>,
     listing: Listing<'a>,
-    view: View,
+    view: &'a View,
     report: &'a Report,
     excludes: &'a Excludes,
     /// Deletes entries that the source does not have.
@@ -41,7 +43,8 @@ pub(super) struct Scan<'a> {
 impl<'a> Scan<'a> {
     pub(super) fn new(
         source: SourceWalk<'a>,
-        (listing, view): (Listing<'a>, View),
+        listing: Listing<'a>,
+        view: &'a View,
         report: &'a Report,
         excludes: &'a Excludes,
         deletes: bool,
