@@ -139,6 +139,31 @@ fn the_feed_continues_a_list_from_another_node() {
 
 #[test]
 #[ignore = "slow"]
+fn another_node_lists_a_path_right_after_its_creation() {
+    let pair = Pair::start();
+    let list = |path: &str| (pair.other).json(&pair.other.token, "/api/list/tree", &json!({"Params": path}));
+    for number in 0..10 {
+        let (directory, file) = (format!("/directory {number}"), format!("/ü/{number}"));
+        pair.home.call("/api/mkdir", json!({"Params": directory}));
+        assert_eq!(list(&directory).json()[0]["path"], directory);
+        pair.home.put(&file, b"1");
+        assert_eq!(list(&file).json()[0]["path"], file);
+    }
+    assert_eq!(list("/nothing").status, 404);
+
+    let session = format!("filegrid_session={}", pair.other.token);
+    let fields = [
+        ("Cookie", &*session),
+        ("Origin", "http://localhost"),
+        ("Content-Type", "application/json"),
+    ];
+    pair.home.call("/api/mkdir", json!({"Params": "/page"}));
+    let listed = (pair.other).request("", "POST", "/api/list/tree", &fields, br#"{"Params":"/page"}"#);
+    assert_eq!(listed.status, 200, "{}", listed.text());
+}
+
+#[test]
+#[ignore = "slow"]
 fn every_file_request_is_relayed() {
     let pair = Pair::start();
     let other = &pair.other;

@@ -2,10 +2,13 @@
 
 use filegrid_auth::Principal;
 use filegrid_base::error::Error;
+use filegrid_files::UserFiles;
 use filegrid_files::events::EventCursor;
 use filegrid_http::exchange::Exchange;
 use filegrid_http::relay::{self, NodeQuery};
+use filegrid_tree::TreePath;
 use serde::Deserialize;
+use serde_json::json;
 
 use crate::Api;
 use crate::response::empty;
@@ -51,6 +54,28 @@ impl Api {
                 exchange.reply(empty(head)).await
             }
             None => relay::relay_request(&self.node_pool, node, exchange).await,
+        }
+    }
+
+    /// Returns true if the home node has an entry at a path; false also if that node does not reply.
+    pub(super) async fn exists_at_home(
+        &self,
+        exchange: &mut Exchange,
+        (principal, files): (&Principal, &UserFiles),
+        path: &TreePath,
+    ) -> bool {
+        match self.remote_home(exchange, principal).await {
+            Ok(Some(node)) => {
+                let body = json!({ "path": files.shown_text(path.as_str()), "limit": 1 }).to_string();
+                // A session needs the origin of the query's host. The origin of the client has been checked.
+                let query = NodeQuery::new(exchange, "POST", "/api/list/entries")
+                    .with_header("Origin", "https://relay")
+                    .with_json(body.as_bytes());
+                let response = query.send(&self.node_pool, node).await;
+                response.is_some_and(|response| response.status == 200)
+            }
+            Ok(None) => files.snapshot().row(path).is_ok(),
+            Err(_) => false,
         }
     }
 

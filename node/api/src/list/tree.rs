@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 use std::rc::Rc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use filegrid_auth::{Principal, Scope};
 use filegrid_base::error::Error;
@@ -16,8 +16,8 @@ use filegrid_meta::node_api::{ChangeId, TreeEntry, TreePage};
 use filegrid_tree::{Row, RowRef, TreeError, TreePath};
 use serde::{Deserialize, Serialize};
 
-use crate::Api;
 use crate::request::body;
+use crate::{Api, unavailable};
 
 /// Interval at which a list waits until the cluster has the changes of the home node.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
@@ -83,9 +83,26 @@ impl Api {
         } else {
             None
         };
-        let log = self.gate.log_of(association);
-        let tree = self.cluster.tree(association, log, change).await?;
-        let mut page = tree.page(&path, after.as_ref(), left).await?;
+        let read_page = async || {
+            let log = self.gate.log_of(association);
+            let tree = self.cluster.tree(association, log, change).await?;
+            Ok::<_, Error>((tree.page(&path, after.as_ref(), left).await?, tree))
+        };
+        let (mut page, mut tree) = read_page().await?;
+        // A client that mirrors the tree would take a `404` for a deletion.
+        let mut exists = async || self.exists_at_home(exchange, (&principal, &files), &path).await;
+        if !page.found && path != principal.root && exists().await {
+            let end = wait_end();
+            while !page.found && clock::monotonic() < end {
+                uring::sleep(RETRY_INTERVAL).await;
+                (page, tree) = read_page().await?;
+            }
+            if !page.found && exists().await {
+                return Err(unavailable(
+                    "the metadata cluster does not have this path yet: try again",
+                ));
+            }
+        }
         if has_position && !page.stores_events && own_event.is_none() {
             let begin = self.store_events_at_home(exchange, &principal).await;
             page = wait_for_event(&tree, (&path, left), page, begin).await?;
@@ -235,12 +252,17 @@ async fn wait_for_event(
     mut page: TreePage,
     event: Option<u64>,
 ) -> Result<TreePage, Error> {
-    let end = clock::monotonic() + Duration::from_millis(LIST_AFTER_TIMEOUT_MS);
+    let end = wait_end();
     while page.last_event < event && clock::monotonic() < end {
         uring::sleep(RETRY_INTERVAL).await;
         page = tree.page(path, None, limit).await?;
     }
     Ok(page)
+}
+
+/// Returns the time until which a list that begins to wait for the cluster may do so.
+fn wait_end() -> Instant {
+    clock::monotonic() + Duration::from_millis(LIST_AFTER_TIMEOUT_MS)
 }
 
 /// Parses the ID in `After`.

@@ -73,6 +73,16 @@ impl NodeQuery {
         self
     }
 
+    /// Adds a JSON body to a request that has none.
+    #[must_use]
+    pub fn with_json(self, body: &[u8]) -> Self {
+        let mut query = self
+            .with_header("Content-Type", "application/json")
+            .with_header("Content-Length", &body.len().to_string());
+        query.0.extend_from_slice(body);
+        query
+    }
+
     /// Sends the request to a node, and returns its response; `None` if it does not reply in time.
     pub async fn send(&self, pool: &NodeConnectionPool, node: impl Into<Peer>) -> Option<NodeResponse> {
         let node = node.into();
