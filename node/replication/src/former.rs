@@ -1,6 +1,6 @@
 //! A replica that its group has dropped.
 //!
-//! It keeps its files for some days, and for good if the primary lacks changes.
+//! It keeps its files for some days unless the disk needs the space, and for good if the primary lacks changes.
 //!
 //! No primary connects to such a replica, so it requests the lineage of each new primary itself.
 
@@ -19,7 +19,7 @@ use tokio::io::{AsyncWriteExt as _, BufWriter};
 use tokio::time::timeout;
 
 use crate::frame::{Frame, Request};
-use crate::limits::{COMPARISON_PAUSE, CONNECT_TIMEOUT, REMOVED_KEEP};
+use crate::limits::{COMPARISON_PAUSE, CONNECT_TIMEOUT, REMOVED_KEEP, removed_yield_bytes};
 use crate::position::{NewerChanges, lineage_payload};
 use crate::replica::Replica;
 use crate::replica_file::ReplicaFile;
@@ -36,7 +36,7 @@ pub(crate) struct Comparison {
 }
 
 impl Comparison {
-    /// Discards the result, since the replica is part of its group again and may change.
+    /// Discards the result, since the replica or the primary may have changed.
     pub(crate) fn forget(&self) {
         self.start.set(None);
     }
@@ -100,15 +100,30 @@ pub(crate) async fn send_lineage(directory: PathBuf, writer: &mut BufWriter<Writ
     writer.flush().await
 }
 
-/// Removes the directory of a compared replica that was dropped long ago.
+/// Returns true if a dropped replica's disk needs the space, and the group has all its copies.
+pub(crate) async fn must_yield(replica: &Replica, group: &Group) -> bool {
+    let (cluster, options) = (&replica.shared.cluster, &replica.shared.options);
+    let overview = cluster.overview().filter(|_| cluster.is_reachable());
+    let is_spare = overview.is_some_and(|overview| {
+        let running = (group.in_sync.keys()).filter(|node| overview.running.contains(node));
+        running.count() >= usize::from(group.wanted(overview.replication))
+    });
+    let (directory, newer) = (replica.directory(), replica.newer.clone());
+    let yield_bytes = removed_yield_bytes(options.low_water_bytes);
+    let is_short = move || Ok(fs::free_bytes(&directory)? < yield_bytes && !newer.is_marked(&directory)?);
+    is_spare && blocking(is_short).await.unwrap_or(false)
+}
+
+/// Removes the directory of a compared replica that was dropped long ago, or that `yields`.
 ///
 /// Returns true if it has done so.
-pub(crate) async fn remove_when_old(replica: &Replica) -> bool {
+pub(crate) async fn remove_when_due(replica: &Replica, yields: bool) -> bool {
     let (directory, newer) = (replica.directory(), replica.newer.clone());
     let removed = blocking(move || {
-        let may_remove = !newer.is_marked(&directory)? && trusted_clock::doubt().is_none();
-        let is_old = may_remove && fs::age(&ReplicaFile::path(&directory))? >= REMOVED_KEEP;
-        is_old.then(|| fs::remove_dir_all(&directory)).transpose()
+        let is_old = || fs::age(&ReplicaFile::path(&directory)).map(|age| age >= REMOVED_KEEP);
+        let is_due =
+            !newer.is_marked(&directory)? && (yields || (trusted_clock::doubt().is_none() && is_old()?));
+        is_due.then(|| fs::remove_dir_all(&directory)).transpose()
     });
     matches!(removed.await, Ok(Some(())))
 }

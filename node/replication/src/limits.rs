@@ -230,3 +230,10 @@ pub(crate) const RESCUE_STEP_MAX: Duration = if cfg!(test) {
 
 /// Length of an unfinished upload that a learner may copy on its disk while clients wait.
 pub(crate) const STAGED_LATE_MAX_BYTES: u64 = 64 << 20;
+
+/// Returns the free bytes of a disk below which the files of a removed replica give way.
+///
+/// They must go well before the bins do, which hold the only copy of their files.
+pub(crate) fn removed_yield_bytes(low_water_bytes: u64) -> u64 {
+    filegrid_store::limits::short_space_bytes(low_water_bytes).saturating_add(low_water_bytes)
+}

@@ -485,11 +485,16 @@ impl Replica {
         if !self.is_stored.get() {
             return;
         }
+        let yields = !self.is_own() && former::must_yield(self, group).await;
+        if yields {
+            // A primary that has returned with an empty disk counts as running, and has the same start.
+            self.comparison.forget();
+        }
         if !self.comparison.complete(self, group).await || self.is_own() {
             // A primary that is away must not silence the alarm of an earlier comparison.
             let (directory, newer) = (self.directory(), self.newer.clone());
             let _ = blocking(move || newer.is_marked(&directory)).await;
-        } else if former::remove_when_old(self).await {
+        } else if former::remove_when_due(self, yields).await {
             tracing::info!(path = %self.directory().display(), "removed the files of a former replica");
             self.begin_anew();
         }

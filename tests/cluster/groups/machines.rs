@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use filegrid_common::registry::GroupChange;
 use filegrid_harness::ftp::{Ftp, PASSWORD};
 use filegrid_harness::machine::{Volume, WallClock};
-use filegrid_harness::{Patience, Server, blobs, poll_for, random_bytes, until};
+use filegrid_harness::{Patience, Server, blobs, poll, poll_for, random_bytes, until};
 use serde_json::{Value, json};
 
 use super::Cluster;
@@ -147,4 +148,35 @@ fn a_first_copy_that_cannot_fit_costs_no_bin() {
 #[ignore = "needs loop, mkfs.ext4, root"]
 fn a_catch_up_that_cannot_fit_costs_no_bin() {
     assert_copy_waits_for_room(true);
+}
+
+#[test]
+#[ignore = "needs loop, mkfs.ext4, root"]
+#[allow(clippy::disallowed_methods, reason = "nothing must happen for a while")]
+fn a_dropped_replica_leaves_a_filling_disk_once_its_group_has_all_copies() {
+    let mut cluster = Cluster::replicated(3, &SMALL);
+    let (old, new) = (cluster.backup(), 3 - cluster.backup());
+    let volume = Volume::move_node(&mut cluster.nodes[old], "mkfs.ext4", &[]);
+    cluster.wait_for_groups();
+    let change =
+        |change| (cluster.member).wait(cluster.member.operator().change_group(cluster.ids[0], change));
+    change(GroupChange::AddReplica(cluster.ids[new]));
+    cluster.wait_until(|group| group.in_sync.len() == 3);
+    until(200, || {
+        cluster.nodes[0].upload(&[("f", "a", &random_bytes(1 << 20, 1))], None)
+    });
+    change(GroupChange::RemoveReplica(cluster.ids[old]));
+    let replica = (cluster.nodes[old].data()).join(format!("groups/{:016x}", cluster.ids[0]));
+
+    cluster.kill(new);
+    cluster.wait_until(|group| group.in_sync.len() == 1);
+    // The node acts on no overview of the members that is older than this.
+    std::thread::sleep(Duration::from_secs(1));
+    // The bins would give way at 36 MiB.
+    volume.leave_free(60);
+    std::thread::sleep(Duration::from_secs(3));
+    assert_eq!(blobs(&replica).len(), 1);
+    cluster.nodes[new].start_again();
+    cluster.wait_for_primary(0);
+    poll(|| !replica.exists());
 }

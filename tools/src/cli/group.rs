@@ -23,7 +23,7 @@ pub(super) enum Group {
         #[arg(value_parser = node_number)]
         node: u64,
     },
-    /// Give a group one replica less. Its files stay on the node for three days.
+    /// Give a group one replica less. Its files stay on the node for three days, unless space is short.
     Remove {
         /// Group ID: that of the node that has created it.
         #[arg(value_parser = node_number)]
