@@ -497,8 +497,10 @@ fn an_empty_reply_of_a_program_leaves_the_original_in_the_bin() {
     );
 }
 
-#[test]
-fn a_bucket_that_refuses_removals_gets_one_copy_of_a_finished_source() {
+/// Lets a flow move `out/a.csv` in a bucket that refuses two removals, and retries the job.
+///
+/// Returns the numbers of objects in `out` and `done`. `intervene` runs before each request.
+fn move_despite_refusals(keeps_tags: bool, intervene: fn(&Store, &Request)) -> [usize; 2] {
     let directory = tempfile::tempdir().unwrap();
     let store = Arc::new(Store::open(&directory.path().join("objects")).unwrap());
     let (listener, refusals) = (
@@ -511,11 +513,17 @@ fn a_bucket_that_refuses_removals_gets_one_copy_of_a_finished_source() {
         for stream in listener.incoming() {
             let (objects, count) = (Arc::clone(&objects), Arc::clone(&count));
             let handle = move |request: &Request, body: &[u8]| {
+                intervene(&objects, request);
                 let removes = request.method == "DELETE" || request.parameter("delete").is_some();
-                match removes && count.fetch_add(1, SeqCst) < 2 {
-                    true => Ok(refuse("403 Forbidden", "AccessDenied")),
-                    false => objects.respond(request, body),
+                if removes && count.fetch_add(1, SeqCst) < 2 {
+                    return Ok(refuse("403 Forbidden", "AccessDenied"));
                 }
+                let response = objects.respond(request, body)?;
+                if keeps_tags || !request.key.starts_with("done/") {
+                    return Ok(response);
+                }
+                let response = String::from_utf8(response).unwrap();
+                Ok(response.replacen("ETag: \"", "ETag: \"copy", 1).into_bytes())
             };
             std::thread::spawn(move || serve_connection(stream?, handle));
         }
@@ -534,11 +542,47 @@ fn a_bucket_that_refuses_removals_gets_one_copy_of_a_finished_source() {
     let flow = Flow::create(&server, settings);
     flow.run(&server);
     poll(|| {
-        let jobs = flow.send(&server, "GET", "/jobs?state=failed").json();
-        if let Some(id) = jobs["items"][0]["id"].as_str() {
-            flow.send(&server, "POST", &format!("/jobs/{id}/retry"));
+        let has_failed = refusals.load(SeqCst) > 0;
+        let job = flow.send(&server, "GET", "/jobs").json()["items"][0].clone();
+        if job["state"] == "failed" {
+            flow.send(
+                &server,
+                "POST",
+                &format!("/jobs/{}/retry", job["id"].as_str().unwrap()),
+            );
         }
-        store.count_objects("out/") == 0
+        has_failed && job.is_null()
     });
-    assert_eq!((refusals.load(SeqCst), store.count_objects("done/")), (3, 1));
+    ["out/", "done/"].map(|directory| store.count_objects(directory))
+}
+
+#[test]
+fn a_bucket_that_refuses_removals_gets_one_copy_of_a_finished_source() {
+    for keeps_tags in [true, false] {
+        assert_eq!(
+            move_despite_refusals(keeps_tags, |_, _| {}),
+            [0, 1],
+            "{keeps_tags}"
+        );
+    }
+}
+
+#[test]
+fn another_object_of_the_same_size_is_not_taken_for_the_copy() {
+    let add_namesake = |store: &Store, _: &Request| {
+        if store.count_objects("done/") == 0 {
+            store.insert("done/a.csv", b"2").unwrap();
+        }
+    };
+    assert_eq!(move_despite_refusals(false, add_namesake), [0, 2]);
+}
+
+#[test]
+fn a_version_that_arrives_during_the_comparison_with_the_copy_stays() {
+    let replace_source = |store: &Store, request: &Request| {
+        if request.method == "GET" && request.key == "done/a.csv" {
+            store.insert("out/a.csv", b"next").unwrap();
+        }
+    };
+    assert_eq!(move_despite_refusals(false, replace_source), [1, 1]);
 }

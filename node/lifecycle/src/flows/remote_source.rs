@@ -8,7 +8,7 @@ use filegrid_tree::TreePath;
 use futures::TryStreamExt as _;
 use parking_lot::Mutex;
 
-use super::content::ChecksumWriter;
+use super::content::{ChecksumWriter, checksums_of};
 use super::delivery::{find, parent_of};
 use super::delivery_outcome::{Shown, look};
 use super::failure::Interruption;
@@ -24,6 +24,14 @@ pub(super) enum Presence {
     Unchanged,
     Changed,
     Missing,
+}
+
+/// Result of comparing a source with an object in `donePath`.
+enum Likeness {
+    Equal,
+    Different,
+    /// The source has changed during the comparison, and no job has taken the new version.
+    Outdated,
 }
 
 /// A file at a target with the identity that a listing has shown.
@@ -126,15 +134,13 @@ impl<'a> RemoteSource<'a> {
     pub(super) async fn apply_fate(&self, job: &FlowJob) -> Result<bool, Interruption> {
         // The marker goes first: the partner may write the next file as soon as this one is gone.
         let has_kept_marker = !self.remove_marker(job).await?;
-        let is_unchanged = self.presence().await? == Presence::Unchanged;
-        if is_unchanged {
-            self.remove_or_move(&self.path).await?;
-        }
+        let is_removed =
+            self.presence().await? == Presence::Unchanged && self.remove_or_move(&self.path).await?;
         if has_kept_marker {
             // The jobs of the other files may have ended meanwhile.
             self.remove_marker(job).await?;
         }
-        Ok(is_unchanged)
+        Ok(is_removed)
     }
 
     /// Removes the marker that has announced the file. Returns false if it stays for another file.
@@ -161,7 +167,7 @@ impl<'a> RemoteSource<'a> {
         let marker = Self::new(self.flow, Arc::clone(&self.partner), path, id);
         if marker.presence().await? == Presence::Unchanged && !self.has_successor_for(&marker).await? {
             match self.remove_or_move(&marker.path).await {
-                Ok(()) | Err(PartnerError::Missing) => {}
+                Ok(_) | Err(PartnerError::Missing) => {}
                 Err(error) => return Err(error.into()),
             }
         }
@@ -185,10 +191,44 @@ impl<'a> RemoteSource<'a> {
         }))
     }
 
-    async fn remove_or_move(&self, path: &TreePath) -> Result<(), PartnerError> {
+    /// Finds out if an object is a copy of the present object at `path`.
+    async fn compare(
+        &self,
+        path: &str,
+        (copy_path, copy): (&str, &PartnerFile),
+    ) -> Result<Likeness, PartnerError> {
+        let partner = self.partner.as_ref();
+        let fits = |source: &PartnerFile| source.size == copy.size && source.modified_at <= copy.modified_at;
+        let Some(source) = find(partner, path).await?.filter(fits) else {
+            return Ok(Likeness::Different);
+        };
+        if source.tag == copy.tag {
+            return Ok(Likeness::Equal);
+        }
+        // Azure gives each copy a tag of its own, and so does S3 for some kinds of encryption.
+        let checksums = async |path: &str| match partner.read(path).await {
+            Ok(bytes) => checksums_of(bytes, copy.size).await,
+            Err(PartnerError::Missing) => Ok(None),
+            // An earlier file may be archived, or unreadable for this login.
+            Err(PartnerError::NotDone(error)) if error.is_refusal || error.is_cold => Ok(None),
+            Err(error) => Err(error),
+        };
+        let copied = checksums(copy_path).await?;
+        let is_equal = copied.is_some() && checksums(path).await? == copied;
+        Ok(if find(partner, path).await? != Some(source) {
+            Likeness::Outdated
+        } else if is_equal {
+            Likeness::Equal
+        } else {
+            Likeness::Different
+        })
+    }
+
+    /// Deletes a file, or moves it to `donePath`. Returns false if it has changed meanwhile, and stays.
+    async fn remove_or_move(&self, path: &TreePath) -> Result<bool, PartnerError> {
         let (plan, partner) = (&self.flow.plan, self.partner.as_ref());
         let Some((done, below)) = plan.done.as_ref().zip(path.strip_prefix(&plan.from)) else {
-            return partner.remove(remote_path(path)).await;
+            return partner.remove(remote_path(path)).await.map(|()| true);
         };
         let wanted = done.join(&below);
         partner
@@ -202,17 +242,20 @@ impl<'a> RemoteSource<'a> {
                 let last = Mutex::new(None);
                 let is_taken = async |path: &str| {
                     let found = find(partner, path).await?;
-                    Ok::<_, PartnerError>(found.map(|file| *last.lock() = Some(file)).is_some())
+                    Ok::<_, PartnerError>(
+                        found
+                            .map(|file| *last.lock() = Some((path.to_owned(), file)))
+                            .is_some(),
+                    )
                 };
                 let free = free_path(remote_path(&wanted), is_taken).await?;
                 // An object store moves by a copy and a removal. If only the removal has failed, one copy is enough.
-                if let Some(copy) = last.into_inner().filter(|file| file.tag.is_some())
-                    && find(partner, remote_path(path)).await?.is_some_and(|source| {
-                        (source.size, &source.tag) == (copy.size, &copy.tag)
-                            && source.modified_at <= copy.modified_at
-                    })
-                {
-                    return partner.remove(remote_path(path)).await;
+                if let Some((copy_path, copy)) = last.into_inner().filter(|(_, file)| file.tag.is_some()) {
+                    match self.compare(remote_path(path), (&copy_path, &copy)).await? {
+                        Likeness::Equal => return partner.remove(remote_path(path)).await.map(|()| true),
+                        Likeness::Outdated => return Ok(false),
+                        Likeness::Different => {}
+                    }
                 }
                 free
             }
@@ -225,6 +268,9 @@ impl<'a> RemoteSource<'a> {
             }
         };
         // Without look-ups the client could not check the name again.
-        partner.rename(remote_path(path), &to, is_listed).await
+        partner
+            .rename(remote_path(path), &to, is_listed)
+            .await
+            .map(|()| true)
     }
 }
