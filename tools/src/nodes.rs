@@ -114,7 +114,7 @@ fn show(nodes: &[NodeInfo], now_ms: i64) -> CommandOutput {
     let mut text = String::new();
     for node in nodes {
         let heard = node.heard_ms.map_or_else(
-            || "no contact yet".to_owned(),
+            || "last contact unknown".to_owned(),
             |heard| format!("last contact {} s ago", (now_ms - heard).max(0) / 1000),
         );
         let drained = if node.drained { ", drained" } else { "" };

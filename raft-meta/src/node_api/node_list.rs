@@ -18,6 +18,8 @@ pub struct NodeStatus {
     /// Number of associations whose home node it is.
     pub associations: u64,
     /// Time of the node's last message by its own clock, in Unix milliseconds.
+    ///
+    /// `None` also if it is down and another node serves its group, because the messages are then that node's.
     pub heard_ms: Option<i64>,
     /// True if it has sent nothing for [`NODE_DOWN_AFTER_MS`]. Members of version 0.2.0 do not report it.
     #[serde(default)]
@@ -70,6 +72,9 @@ impl NodeService {
             // Another node ships the changes of its group then.
             let group = registry.group(*id);
             status.is_down |= group.is_some_and(|group| !group.in_sync.contains_key(id));
+            if status.is_down && group.is_some_and(|group| group.primary != *id) {
+                status.heard_ms = None;
+            }
         }
         Ok(nodes.into_values().collect())
     }

@@ -210,3 +210,22 @@ fn the_last_replica_is_not_given_up_while_its_disk_is_missing() {
     cluster.nodes[1].start_again();
     assert_files(&cluster.nodes[1], &[1]);
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_dead_node_does_not_show_the_last_contact_of_its_successor() {
+    let mut cluster = Cluster::replicated(2, &[]);
+    cluster.kill(0);
+    cluster.wait_until(|group| group.primary == cluster.ids[1]);
+    let node = &cluster.nodes[1];
+    put_files(node, 1);
+    let shown = cluster.ids.iter().map(|id| {
+        let route = format!("/admin/nodes/{id:016x}");
+        let shown = until(200, || {
+            node.ask_admin(node.operator_token(), "GET", &route, &Value::Null)
+        })
+        .json();
+        (shown["isDown"] == true, shown["lastContactAt"].is_null())
+    });
+    assert_eq!(shown.collect::<Vec<_>>(), [(true, true), (false, false)]);
+}
