@@ -5,7 +5,7 @@ use std::process::Command;
 use filegrid_harness::process::{assert_success, run};
 use filegrid_harness::signal::Signal;
 use filegrid_harness::{built_programs, poll, poll_eq};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::netns::join::{assert_files, assert_refused, pair, put};
 use crate::netns::net::HUB;
@@ -80,6 +80,24 @@ fn readdress(site: &Site, host: u8, old: u8, new: u8) {
         command.args(["addr", verb, &format!("10.0.0.{last}/24"), "dev", "eth0"]);
         assert_success(&site.net.at(host, || run(&mut command)));
     }
+}
+
+#[test]
+#[ignore = "needs curl, netns"]
+fn no_machine_is_spare_if_changes_need_both_copies() {
+    let (site, _) = trio();
+    let machine = &site.machines[0];
+    let token = std::fs::read_to_string(machine.data().join("operator.token")).unwrap();
+    let bearer = format!("Authorization: Bearer {}", token.trim());
+    let verdict = || {
+        let (_, body) = (site.net).at(machine.host, || {
+            curl(&["http://127.0.0.1:8081/admin/status", "-H", &bearer])
+        });
+        serde_json::from_slice::<Value>(&body).unwrap_or_default()["verdict"].take()
+    };
+    poll_eq!(verdict(), json!({"copies": 2, "spareMachines": 1}));
+    ctl(&site, 0, &["cluster", "set", "min_in_sync", "2"]).unwrap();
+    poll_eq!(verdict(), json!({"copies": 2, "spareMachines": 0}));
 }
 
 #[test]
