@@ -18,6 +18,8 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 const LOOK_PAUSE: Duration = Duration::from_millis(250);
 /// Running jobs of a flow, which are all that one kill can interrupt.
 const RUNNING_MAX_COUNT: usize = 4;
+/// Start of a name that a killed Pure-FTPd can leave: it renames a file before deleting it.
+const HALF_DELETED: &str = ".pureftpd-rename.";
 
 /// Nodes that run the flows.
 pub trait FlowNodes {
@@ -158,6 +160,10 @@ impl<'a> Exchange<'a> {
             assert_eq!(created.status, 201, "{}", created.text());
             created.json()["id"].as_str().unwrap().to_owned()
         };
+        if kind == PartnerKind::PureFtpd {
+            // No flow may take it, or a fetched file would arrive again.
+            assert!(partner.files().put(&format!("out/{HALF_DELETED}1.a"), b"1"));
+        }
         let target = create("/targets", &partner.target);
         let hub = json!({"path": format!("/hub/{kind:?}")});
         let fetch = json!({
@@ -199,7 +205,9 @@ impl<'a> Exchange<'a> {
             names = self.partner.files().names(directory);
             names.is_some()
         });
-        names.unwrap()
+        let mut names = names.unwrap();
+        names.retain(|name| !name.starts_with(HALF_DELETED));
+        names
     }
 
     /// Returns the number of files that are still to be fetched.
@@ -333,6 +341,7 @@ impl<'a> Exchange<'a> {
         }
         // A job that was given up leaves its source.
         let (node, hub) = (self.nodes.front(), format!("/hub/{:?}/", self.partner.kind));
+        assert!(!node.tree().iter().any(|path| path.contains(HALF_DELETED)));
         poll(|| {
             node.tree()
                 .iter()
