@@ -6,7 +6,7 @@
 
 use std::cell::Cell;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -18,6 +18,7 @@ use filegrid_tree::View;
 use tokio::io::{AsyncWriteExt as _, BufWriter};
 use tokio::time::timeout;
 
+use crate::file_ops::{create_directories, ignore_missing};
 use crate::frame::{Frame, Request};
 use crate::limits::{COMPARISON_PAUSE, CONNECT_TIMEOUT, REMOVED_KEEP, removed_yield_bytes};
 use crate::position::{NewerChanges, lineage_payload};
@@ -123,7 +124,30 @@ pub(crate) async fn remove_when_due(replica: &Replica, yields: bool) -> bool {
         let is_old = || fs::age(&ReplicaFile::path(&directory)).map(|age| age >= REMOVED_KEEP);
         let is_due =
             !newer.is_marked(&directory)? && (yields || (trusted_clock::doubt().is_none() && is_old()?));
-        is_due.then(|| fs::remove_dir_all(&directory)).transpose()
+        is_due.then(|| remove(&directory)).transpose()
     });
     matches!(removed.await, Ok(Some(())))
+}
+
+/// Removes the directory of a replica.
+///
+/// # Crash
+///
+/// The rows and the state go first, so that a catch-up does not trust the remaining files. The replica's own file goes
+/// last, so that the next start finds the rest.
+fn remove(directory: &Path) -> io::Result<()> {
+    let next = directory.join(switch::NEXT);
+    create_directories(&next)?;
+    ignore_missing(fs::rename(directory.join("tree"), next.join("old-tree")))?;
+    ignore_missing(fs::remove_file(directory.join("state")))?;
+    fs::sync_dir(directory)?;
+    for (name, is_directory) in fs::list(directory)? {
+        let path = directory.join(name);
+        if is_directory {
+            fs::remove_dir_all(path)?;
+        } else if path != ReplicaFile::path(directory) {
+            fs::remove_file(path)?;
+        }
+    }
+    fs::remove_dir_all(directory)
 }

@@ -1,7 +1,7 @@
 //! Tests of the operator's procedures.
 
 use filegrid_common::registry::GroupChange;
-use filegrid_harness::{Server, poll, until};
+use filegrid_harness::{Server, blobs, poll, random_bytes, until};
 use serde_json::Value;
 
 use super::{Cluster, assert_files, put_files};
@@ -228,4 +228,26 @@ fn a_dead_node_does_not_show_the_last_contact_of_its_successor() {
         (shown["isDown"] == true, shown["lastContactAt"].is_null())
     });
     assert_eq!(shown.collect::<Vec<_>>(), [(true, true), (false, false)]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_replica_whose_removal_was_interrupted_gets_all_files_again() {
+    let mut cluster = Cluster::replicated(2, &[]);
+    let change = |cluster: &Cluster, change| {
+        (cluster.member).wait(cluster.member.operator().change_group(cluster.ids[0], change))
+    };
+    let bytes = random_bytes(1 << 20, 1);
+    until(200, || cluster.nodes[0].upload(&[("f", "a", &bytes)], None));
+    change(&cluster, GroupChange::RemoveReplica(cluster.ids[1]));
+    cluster.nodes[1].stop_in_order();
+    let replica = (cluster.nodes[1].data()).join(format!("groups/{:016x}", cluster.ids[0]));
+    std::fs::remove_dir_all(replica.join("tree")).unwrap();
+    std::fs::remove_file(replica.join("state")).unwrap();
+    std::fs::remove_file(&blobs(&replica)[0]).unwrap();
+    cluster.nodes[1].start_again();
+    change(&cluster, GroupChange::AddReplica(cluster.ids[1]));
+    cluster.wait_for_primary(0);
+    cluster.kill(0);
+    assert!(until(200, || cluster.nodes[1].get("/a")).body == bytes);
 }
