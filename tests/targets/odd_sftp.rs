@@ -121,8 +121,8 @@ fn only_refusals_of_the_credentials_fail_the_login() {
         ("login:keyboard-interactive", "wrong", "login", 0),
         ("login:password,publickey", "wrong", "login", 1),
         ("key-drops", "secret", "not done", 0),
-        ("rsa-fixed-hash", "secret", "done", 1),
-        ("rsa-wrong", "secret", "not done", 0),
+        ("fixed-hash", "secret", "done", 1),
+        ("wrong-signature", "secret", "not done", 0),
         ("drops-once", "secret", "done", 2),
         ("password-drops", "wrong", "login", 2),
     ] {

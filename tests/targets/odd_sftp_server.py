@@ -138,14 +138,22 @@ class FixedHashKey(paramiko.RSAKey):
     """Host key that ignores the negotiated hash."""
 
     def sign_ssh_data(self, data: bytes, algorithm: str | None = None) -> paramiko.Message:
-        return super().sign_ssh_data(b"other" if ODDITY == "rsa-wrong" else data, "rsa-sha2-256")
+        return super().sign_ssh_data(data, "rsa-sha2-256")
+
+
+class WrongKey(paramiko.ECDSAKey):
+    """Host key that signs other bytes than it should."""
+
+    def sign_ssh_data(self, data: bytes, algorithm: str | None = None) -> paramiko.Message:
+        return super().sign_ssh_data(b"other", algorithm)
 
 
 def main() -> None:
     logging.getLogger("paramiko").addHandler(logging.NullHandler())
-    host_key: paramiko.PKey = paramiko.ECDSAKey.generate()
-    if ODDITY.startswith("rsa-"):
-        host_key = FixedHashKey(key=paramiko.RSAKey.generate(2048).key)
+    usual_key = paramiko.ECDSAKey.generate()
+    wrong_key = WrongKey(vals=(usual_key.signing_key, usual_key.verifying_key))
+    rsa_key = FixedHashKey(key=paramiko.RSAKey.generate(2048).key)
+    host_key = {"fixed-hash": rsa_key, "wrong-signature": wrong_key}.get(ODDITY, usual_key)
     user_key = io.StringIO()
     paramiko.ECDSAKey.generate().write_private_key(user_key)
     listener = socket.create_server(("127.0.0.1", 0))
@@ -157,6 +165,7 @@ def main() -> None:
         connection = listener.accept()[0]
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         transport = paramiko.Transport(connection)
+        transport.add_server_key(rsa_key)
         transport.add_server_key(host_key)
         transport.set_subsystem_handler("sftp", paramiko.SFTPServer, Files)
         transport.start_server(threading.Event(), Login(connection, is_first))

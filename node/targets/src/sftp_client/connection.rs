@@ -167,6 +167,8 @@ impl SftpConnection {
             for hash in [Some(HashAlg::Sha256), None] {
                 match self.shake_hands(Some(Algorithm::Rsa { hash }), &end).await? {
                     Err(russh::Error::WrongServerSig | russh::Error::NoCommonAlgo { .. }) => continue,
+                    // The pinned key may be of another type. A report of a changed key would disable flows.
+                    Err(russh::Error::UnknownKey) if self.target.host_key.is_some() => {}
                     other => opened = other,
                 }
                 break;
