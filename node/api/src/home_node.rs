@@ -57,25 +57,24 @@ impl Api {
         }
     }
 
-    /// Returns true if the home node has an entry at a path; false also if that node does not reply.
+    /// Returns true if the home node has an entry at a path; `None` if that node cannot tell.
     pub(super) async fn exists_at_home(
         &self,
         exchange: &mut Exchange,
         (principal, files): (&Principal, &UserFiles),
         path: &TreePath,
-    ) -> bool {
-        match self.remote_home(exchange, principal).await {
-            Ok(Some(node)) => {
+    ) -> Option<bool> {
+        match self.remote_home(exchange, principal).await.ok()? {
+            Some(node) => {
                 let body = json!({ "path": files.shown_text(path.as_str()), "limit": 1 }).to_string();
                 // A session needs the origin of the query's host. The origin of the client has been checked.
                 let query = NodeQuery::new(exchange, "POST", "/api/list/entries")
                     .with_header("Origin", "https://relay")
                     .with_json(body.as_bytes());
-                let response = query.send(&self.node_pool, node).await;
-                response.is_some_and(|response| response.status == 200)
+                let status = query.send(&self.node_pool, node).await?.status;
+                matches!(status, 200 | 404).then_some(status == 200)
             }
-            Ok(None) => files.snapshot().row(path).is_ok(),
-            Err(_) => false,
+            None => files.visible_row(path).ok().map(|row| row.is_some()),
         }
     }
 

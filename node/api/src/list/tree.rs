@@ -91,13 +91,13 @@ impl Api {
         let (mut page, mut tree) = read_page().await?;
         // A client that mirrors the tree would take a `404` for a deletion.
         let mut exists = async || self.exists_at_home(exchange, (&principal, &files), &path).await;
-        if !page.found && path != principal.root && exists().await {
+        if !page.found && path != principal.root && exists().await == Some(true) {
             let end = wait_end();
             while !page.found && clock::monotonic() < end {
                 uring::sleep(RETRY_INTERVAL).await;
                 (page, tree) = read_page().await?;
             }
-            if !page.found && exists().await {
+            if !page.found && exists().await != Some(false) {
                 return Err(unavailable(
                     "the metadata cluster does not have this path yet: try again",
                 ));
