@@ -106,7 +106,7 @@ async function invitePartner(admin) {
   await entry(page, "beta").click();
   await admin.sees("invoices → /other: List, Download");
   await admin.submit("Edit", { "SSH keys and second factor": true, "Must set a new password": true });
-  await page.getByText("Saved.", { exact: true }).waitFor();
+  await page.locator(".toast").getByText("Saved.", { exact: true }).waitFor();
   await admin.sees("Must set a new password");
   await admin.check("details of a partner");
   await partner.goto(url);
