@@ -39,6 +39,24 @@ fn a_backlog_of_several_segments_is_read_from_the_log() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn a_backlog_in_the_log_takes_few_rounds_of_raft() {
+    let mut member = Member::started();
+    let mut server = member.node(&[]);
+    server.allow_log("metadata cluster unreachable");
+    tree_with(&server, event_of(&server.upload(&[("f", "first", b"1")], None)));
+    member.stop();
+    let upload = |number| event_of(&server.upload(&[("f", &format!("f{number}"), b"1")], None));
+    let events: Vec<_> = (0..300).map(upload).collect();
+    server.kill_and_restart();
+    member.start();
+    assert_eq!(tree_with(&server, events[299]).len(), 302);
+    let metrics = member.metrics();
+    let entries = (metrics.lines()).find_map(|line| line.strip_prefix("filegrid_raft_log_entries "));
+    assert!(entries.unwrap().parse::<u64>().unwrap() < 200, "{entries:?}");
+}
+
+#[test]
 fn associations_come_and_go_with_their_trees() {
     let member = Member::started();
     let server = member.node(&[]);

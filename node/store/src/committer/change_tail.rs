@@ -253,21 +253,40 @@ impl Committer {
             *cursor = TailCursor::default();
             return Ok(TailRead::Changes(taken));
         }
-        loop {
-            let (taken, _) = take(&mut cursor.read, after, limit)?;
-            if !taken.is_empty() {
-                return Ok(TailRead::Changes(taken));
-            }
-            // The next change in the log has a higher sequence than the expected one.
-            if !cursor.read.is_empty() {
-                *cursor = TailCursor::default();
-                return Ok(TailRead::Missing);
-            }
+        self.read_ahead(cursor, after, limit).await?;
+        let (taken, _) = take(&mut cursor.read, after, limit)?;
+        if !taken.is_empty() {
+            return Ok(TailRead::Changes(taken));
+        }
+        // The next change in the log has a higher sequence than the expected one.
+        if !cursor.read.is_empty() {
+            *cursor = TailCursor::default();
+        }
+        Ok(TailRead::Missing)
+    }
+
+    /// Reads batches of the log until the cursor has enough changes after a sequence.
+    ///
+    /// A batch may have a single change, and each result of [`Self::changes_after`] costs a round of Raft.
+    async fn read_ahead(
+        &self,
+        cursor: &mut TailCursor,
+        after: u64,
+        limit: BatchLimit,
+    ) -> Result<(), StoreError> {
+        let last = (self.shipping.progress.applied()).min(after.saturating_add(limit.count as u64));
+        cursor.read.retain(|(sequence, _)| *sequence > after);
+        let mut bytes: usize = cursor.read.iter().map(|(_, payload)| payload.len()).sum();
+        while (cursor.read.back()).is_none_or(|(sequence, _)| *sequence < last && bytes < limit.bytes) {
             let log_cursor = cursor.cursor.get_or_insert_with(|| self.log.cursor_after(after));
-            match self.log.changes(log_cursor).await? {
-                Some(changes) => cursor.read.extend(changes),
-                None => return Ok(TailRead::Missing),
+            let Some(changes) = self.log.changes(log_cursor).await? else {
+                break;
+            };
+            for change in changes.into_iter().filter(|(sequence, _)| *sequence > after) {
+                bytes += change.1.len();
+                cursor.read.push_back(change);
             }
         }
+        Ok(())
     }
 }
