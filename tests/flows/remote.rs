@@ -499,8 +499,8 @@ fn an_empty_reply_of_a_program_leaves_the_original_in_the_bin() {
 
 /// Lets a flow move `out/a.csv` in a bucket that refuses two removals, and retries the job.
 ///
-/// Returns the numbers of objects in `out` and `done`. `intervene` runs before each request.
-fn move_despite_refusals(keeps_tags: bool, intervene: fn(&Store, &Request)) -> [usize; 2] {
+/// Returns the numbers of objects in `out` and `done`, and of removals. `intervene` runs before each request.
+fn move_despite_refusals(keeps_tags: bool, intervene: fn(&Store, &Request)) -> [usize; 3] {
     let directory = tempfile::tempdir().unwrap();
     let store = Arc::new(Store::open(&directory.path().join("objects")).unwrap());
     let (listener, refusals) = (
@@ -553,7 +553,8 @@ fn move_despite_refusals(keeps_tags: bool, intervene: fn(&Store, &Request)) -> [
         }
         has_failed && job.is_null()
     });
-    ["out/", "done/"].map(|directory| store.count_objects(directory))
+    let [out, done] = ["out/", "done/"].map(|directory| store.count_objects(directory));
+    [out, done, refusals.load(SeqCst)]
 }
 
 #[test]
@@ -561,7 +562,7 @@ fn a_bucket_that_refuses_removals_gets_one_copy_of_a_finished_source() {
     for keeps_tags in [true, false] {
         assert_eq!(
             move_despite_refusals(keeps_tags, |_, _| {}),
-            [0, 1],
+            [0, 1, 3],
             "{keeps_tags}"
         );
     }
@@ -574,7 +575,7 @@ fn another_object_of_the_same_size_is_not_taken_for_the_copy() {
             store.insert("done/a.csv", b"2").unwrap();
         }
     };
-    assert_eq!(move_despite_refusals(false, add_namesake), [0, 2]);
+    assert_eq!(move_despite_refusals(false, add_namesake), [0, 2, 3]);
 }
 
 #[test]
@@ -584,5 +585,5 @@ fn a_version_that_arrives_during_the_comparison_with_the_copy_stays() {
             store.insert("out/a.csv", b"next").unwrap();
         }
     };
-    assert_eq!(move_despite_refusals(false, replace_source), [1, 1]);
+    assert_eq!(move_despite_refusals(false, replace_source), [1, 1, 1]);
 }
