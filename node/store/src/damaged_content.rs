@@ -110,6 +110,23 @@ impl DamagedContent {
         Err(bytes.error("an earlier read has found it damaged"))
     }
 
+    /// Allows reads of content that was repaired.
+    pub(super) fn forget(&self, bytes: &StoredBytes) {
+        let mut associations = self.lock();
+        if let Some(damage) = associations.get_mut(&bytes.association) {
+            damage.entries.remove(bytes);
+            damage.waiting.retain(|waiting| waiting != bytes);
+        }
+        self.prune(&mut associations);
+    }
+
+    /// Removes the associations without damage.
+    fn prune(&self, associations: &mut HashMap<AssociationId, AssociationDamage>) {
+        associations.retain(|_, damage| !damage.entries.is_empty() || damage.is_rechecking);
+        self.has_entries
+            .store(!associations.is_empty(), Ordering::Release);
+    }
+
     /// Returns the next content of each association that has no running verification.
     fn begin_rechecks(&self) -> Vec<Recheck> {
         let next = |damage: &mut AssociationDamage| {
@@ -133,11 +150,7 @@ impl DamagedContent {
         } else if let Some(entry) = damage.entries.get_mut(bytes) {
             entry.recheck_at = Some(clock::monotonic() + entry.backoff.next_delay());
         }
-        if damage.entries.is_empty() {
-            associations.remove(&bytes.association);
-        }
-        self.has_entries
-            .store(!associations.is_empty(), Ordering::Release);
+        self.prune(&mut associations);
     }
 }
 

@@ -11,6 +11,7 @@ use filegrid_tree::{AssociationId, BlobId, Extent};
 use crate::blob::blob_path;
 use crate::disk::{DiskFile, OpenHow};
 use crate::limits::CHECKSUM_SLICE_BYTES;
+use crate::verifier::StoredBytes;
 use crate::{Store, StoreError, content_of, log_directory};
 
 pub(crate) fn note_repair(blob: BlobId) {
@@ -55,6 +56,8 @@ impl Store {
         };
         for replica in 0..usize::from(REPLICAS_MAX_COUNT) {
             if repair(replica).await.is_some() {
+                let bytes = StoredBytes::of_extent(association, extent);
+                self.0.shared.damaged.forget(&bytes);
                 note_repair(extent.blob);
                 return true;
             }

@@ -101,7 +101,8 @@ fn a_newer_replica_is_noticed_after_its_group_has_replaced_it() {
 #[test]
 #[ignore = "slow"]
 fn a_catch_up_keeps_the_bytes_that_the_primary_has_lost() {
-    play_all(seeds(6), |seed| {
+    // In the last seed the scrub finds the damage while the backup is away, and repairs it in a later round.
+    play_all(seeds(6).chain([139]), |seed| {
         for damage in [Damage::ChangedBit, Damage::BadBlock] {
             assert_survives(seed, &[Fault::DecayOfPrimary(damage)]);
         }
