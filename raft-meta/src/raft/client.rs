@@ -336,10 +336,23 @@ impl<C: Transport> Client<C> {
 
     /// Has the leader apply a change of the members.
     ///
+    /// A removal with an unknown outcome is repeated once, since the next leader either makes it or finds it done.
+    ///
     /// # Errors
     ///
     /// [`MembersError`].
     pub async fn change(&self, change: MembersChange) -> Result<(), MembersError> {
+        let outcome = self.request_change(&change).await;
+        let (MembersChange::Remove(id), Err(MembersError::Unknown(_))) = (&change, &outcome) else {
+            return outcome;
+        };
+        match self.request_change(&change).await {
+            Err(error) if error != MembersError::no_such_member(*id) => outcome,
+            _ => Ok(()),
+        }
+    }
+
+    async fn request_change(&self, change: &MembersChange) -> Result<(), MembersError> {
         let answer = self
             .call_leader_with_timeout(Method::MEMBERS, change.write(), CHANGE_MAX)
             .await;

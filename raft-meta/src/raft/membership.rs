@@ -35,12 +35,19 @@ pub enum MembersError {
     Unknown(String),
 }
 
+impl MembersError {
+    pub(super) fn no_such_member(id: u64) -> Self {
+        Self::Refused(format!("there is no member {id}"))
+    }
+}
+
 impl From<CallError> for MembersError {
     fn from(error: CallError) -> Self {
         match error {
             CallError::Refused(RpcError::BadRequest(why) | RpcError::Forbidden(why)) => Self::Refused(why),
             CallError::Unreachable(why) | CallError::Refused(RpcError::NotNow(why)) => Self::NotNow(why),
             CallError::Refused(refusal @ RpcError::NotLeader(_)) => Self::NotNow(refusal.to_string()),
+            CallError::Refused(RpcError::Unknown(why)) => Self::Unknown(why),
             error => Self::Unknown(error.to_string()),
         }
     }
@@ -132,7 +139,7 @@ impl Member {
             }
             MembersChange::Readdress(id, address) => {
                 if !self.status().members.iter().any(|member| member.id == id) {
-                    return Err(MembersError::Refused(format!("there is no member {id}")));
+                    return Err(MembersError::no_such_member(id));
                 }
                 // A wrong address does no harm: the hello verifies the ID of the member.
                 let peer = MemberAddress { address };
@@ -159,12 +166,20 @@ impl Member {
                         self.set_members(ChangeMembers::RemoveVoters([id].into())).await
                     }
                     Some(false) => self.set_members(ChangeMembers::RemoveNodes([id].into())).await,
-                    None => Err(MembersError::Refused(format!("there is no member {id}"))),
+                    None => {
+                        // A client that repeats its removal takes this for success, so the removal must be committed.
+                        let committed = self.read_barrier().await;
+                        committed.map_err(|error| MembersError::NotNow(error.to_string()))?;
+                        match self.destination(id) {
+                            Some(_) => Err(MembersError::NotNow("another member leads".to_owned())),
+                            None => Err(MembersError::no_such_member(id)),
+                        }
+                    }
                 }
             }
             MembersChange::Demote(id) => {
                 if self.destination(id).is_none() {
-                    return Err(MembersError::Refused(format!("there is no member {id}")));
+                    return Err(MembersError::no_such_member(id));
                 }
                 self.check_majority_without(id).await?;
                 let change = ChangeMembers::RemoveVoters([id].into());
@@ -283,7 +298,7 @@ impl Member {
         loop {
             let status = Status::of(&metrics.borrow_and_update());
             let Some(member) = status.members.iter().find(|member| member.id == id) else {
-                return Err(MembersError::Refused(format!("there is no member {id}")));
+                return Err(MembersError::no_such_member(id));
             };
             if status.leader != Some(status.id) {
                 return Err(MembersError::NotNow("another member leads".to_owned()));
@@ -348,7 +363,7 @@ impl Member {
         }
         let to = self
             .destination(id)
-            .ok_or_else(|| MembersError::Refused(format!("there is no member {id}")))?;
+            .ok_or_else(|| MembersError::no_such_member(id))?;
         self.wait_caught_up(id).await?;
         // Without heartbeats the others may grant a vote. The guard resumes the heartbeats on every path.
         let _silence = Silence::begin(&self.inner);

@@ -12,6 +12,7 @@ mod without_node;
 
 use std::path::{Path, PathBuf};
 use std::process::{self, Output};
+use std::time::{Duration, Instant};
 
 use filegrid_common::registry::RegistryCommand;
 use filegrid_harness::{ports, watchdog};
@@ -51,9 +52,22 @@ impl TestCluster {
         for id in 1..=3 {
             world.run_member(id, Some(&world.of(&format!("member-{id}/filegrid-meta.toml"))));
         }
-        let leading = world.serving[0].member().wait_leader();
-        world.runtime.block_on(leading).unwrap();
+        world.wait_for_common_leader();
         world
+    }
+
+    /// Waits for the end of the elections. Members that start together elect several leaders in a row.
+    fn wait_for_common_leader(&self) {
+        let deadline = Instant::now() + Duration::from_secs(60);
+        loop {
+            let statuses = self.serving.iter().map(|one| one.member().status());
+            let views: Vec<_> = statuses.map(|status| (status.term, status.leader)).collect();
+            if views.iter().all(|view| view.1.is_some() && *view == views[0]) {
+                return;
+            }
+            assert!(Instant::now() < deadline, "{views:?}");
+            std::thread::sleep(Duration::from_millis(10));
+        }
     }
 
     fn of(&self, name: &str) -> PathBuf {

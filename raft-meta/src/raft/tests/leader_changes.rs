@@ -3,13 +3,14 @@
 use std::pin::Pin;
 use std::time::Duration;
 
-use filegrid_common::rpc::Method;
+use filegrid_common::rpc::{Identity, Method};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
+use super::net::SimTransport;
 use super::play::play;
 use super::scenario::{Cluster, PATIENCE, start, until};
-use crate::raft::{JointVoters, Member, MembersChange, ProposalResult, ProposeError};
+use crate::raft::{Client, JointVoters, Member, MembersChange, ProposalResult, ProposeError};
 
 /// Longer than the time in which a member that has heard from a leader grants no vote.
 const LEASE: Duration = Duration::from_millis(1500);
@@ -67,6 +68,48 @@ fn the_leader_completes_a_change_of_membership_whose_client_has_left() {
         wait_for_removal(&cluster, followers[0]).await;
         cluster.stop().await;
     });
+}
+
+#[test]
+fn a_client_learns_the_outcome_of_a_removal_whose_leader_is_replaced() {
+    for is_replicated in [false, true] {
+        play(0, async {
+            let (cluster, leader, followers) = start(5).await;
+            let transport = SimTransport {
+                at: 101,
+                us: Identity::operator("operator"),
+                net: cluster.net.clone(),
+            };
+            let members = cluster.ids().into_iter();
+            let member = cluster.member(leader).unwrap();
+            let client = Client::new(
+                transport,
+                Vec::from_iter(members.filter_map(|id| member.destination(id))),
+            );
+            let entries = member.status().entries;
+            let replace_leader = async {
+                let appends = followers.iter().map(|to| (leader, *to, Method::APPEND));
+                if is_replicated {
+                    until("the removal is the last entry", || {
+                        member.status().entries > entries + 1
+                    })
+                    .await;
+                } else {
+                    cluster.net.get().blocked.extend(appends);
+                    until("the change begins", || member.status().entries > entries).await;
+                }
+                sleep(Duration::from_millis(1)).await;
+                cluster.end(&[leader]).await;
+            };
+            let ((), removed) =
+                tokio::join!(replace_leader, client.change(MembersChange::Remove(followers[0])));
+            removed.unwrap();
+            wait_for_removal(&cluster, followers[0]).await;
+            let again = client.change(MembersChange::Remove(followers[0])).await;
+            assert!(again.unwrap_err().to_string().starts_with("there is no member"));
+            cluster.stop().await;
+        });
+    }
 }
 
 /// Proposes a command in a task, and gives it the time to become an entry.
