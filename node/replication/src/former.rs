@@ -136,9 +136,11 @@ pub(crate) async fn remove_when_due(replica: &Replica, yields: bool) -> bool {
 /// The rows and the state go first, so that a catch-up does not trust the remaining files. The replica's own file goes
 /// last, so that the next start finds the rest.
 fn remove(directory: &Path) -> io::Result<()> {
-    let next = directory.join(switch::NEXT);
-    create_directories(&next)?;
-    ignore_missing(fs::rename(directory.join("tree"), next.join("old-tree")))?;
+    create_directories(&directory.join(switch::NEXT))?;
+    ignore_missing(fs::rename(
+        directory.join("tree"),
+        directory.join(switch::OLD_TREE),
+    ))?;
     ignore_missing(fs::remove_file(directory.join("state")))?;
     fs::sync_dir(directory)?;
     for (name, is_directory) in fs::list(directory)? {

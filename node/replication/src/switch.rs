@@ -25,6 +25,8 @@ use crate::system::fs;
 pub(crate) const NEXT: &str = "next";
 pub(crate) const FILES: &str = "next/files";
 pub(crate) const NEXT_TREE: &str = "next/tree";
+/// Place of a tree that is about to be removed.
+pub(crate) const OLD_TREE: &str = "next/old-tree";
 const SWITCH: &str = "next/switch";
 const UPDATE: &str = "next/update";
 const MERGE: &str = "next/merge";
@@ -56,7 +58,7 @@ fn replace_files(root: &Path, removed: &[PathBuf], are_staged: bool) -> io::Resu
     ignore_missing(fs::remove_file(root.join("tree.copy")))?;
     if !are_staged && fs::exists(&root.join(NEXT_TREE))? {
         ignore_missing(fs::remove_file(damage_mark(&root.join("tree"))))?;
-        ignore_missing(fs::rename(root.join("tree"), root.join("next/old-tree")))?;
+        ignore_missing(fs::rename(root.join("tree"), root.join(OLD_TREE)))?;
         fs::rename(root.join(NEXT_TREE), root.join("tree"))?;
     }
     for directory in changed {
