@@ -162,17 +162,10 @@ impl SftpConnection {
     /// Connects and checks the host key.
     async fn open(&self, end: Arc<Mutex<SessionEnd>>) -> Result<Handle<ServerEvents>, TargetError> {
         let mut opened = self.shake_hands(None, &end).await?;
-        if matches!(opened, Err(russh::Error::WrongServerSig)) {
-            // Some servers always sign with one RSA hash, which russh accepts only if it was negotiated.
-            for hash in [Some(HashAlg::Sha256), None] {
-                match self.shake_hands(Some(Algorithm::Rsa { hash }), &end).await? {
-                    Err(russh::Error::WrongServerSig | russh::Error::NoCommonAlgo { .. }) => continue,
-                    // The pinned key may be of another type. A report of a changed key would disable flows.
-                    Err(russh::Error::UnknownKey) if self.target.host_key.is_some() => {}
-                    other => opened = other,
-                }
-                break;
-            }
+        if matches!(opened, Err(russh::Error::WrongServerSig))
+            && let Some(outcome) = self.try_other_rsa_hashes(&end).await?
+        {
+            opened = outcome;
         }
         opened.map_err(|error| match error {
             russh::Error::UnknownKey => self.unknown_key(),
@@ -184,12 +177,30 @@ impl SftpConnection {
         })
     }
 
+    /// Returns the first key exchange with a weaker RSA hash that tells more than a wrong signature did.
+    ///
+    /// Some servers always sign with one hash, which russh accepts only if it was negotiated.
+    async fn try_other_rsa_hashes(
+        &self,
+        end: &Arc<Mutex<SessionEnd>>,
+    ) -> Result<Option<KeyExchange>, TargetError> {
+        for hash in [Some(HashAlg::Sha256), None] {
+            match self.shake_hands(Some(Algorithm::Rsa { hash }), end).await? {
+                Err(russh::Error::WrongServerSig | russh::Error::NoCommonAlgo { .. }) => {}
+                // The pinned key may be of another type. A report of a changed key would disable flows.
+                Err(russh::Error::UnknownKey) if self.target.host_key.is_some() => return Ok(None),
+                outcome => return Ok(Some(outcome)),
+            }
+        }
+        Ok(None)
+    }
+
     /// Connects, and returns the outcome of the key exchange. `only` is the sole host key algorithm.
     async fn shake_hands(
         &self,
         only: Option<Algorithm>,
         end: &Arc<Mutex<SessionEnd>>,
-    ) -> Result<Result<Handle<ServerEvents>, russh::Error>, TargetError> {
+    ) -> Result<KeyExchange, TargetError> {
         let host = if self.target.host.contains(':') {
             format!("[{}]", self.target.host)
         } else {
@@ -239,6 +250,9 @@ impl SftpConnection {
         Ok(SftpRequests::start(channel).await?)
     }
 }
+
+/// Outcome of the key exchange with a server that has accepted the connection.
+type KeyExchange = Result<Handle<ServerEvents>, russh::Error>;
 
 /// Returns the SSH settings, without the algorithms.
 fn config() -> client::Config {
