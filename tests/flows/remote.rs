@@ -499,8 +499,9 @@ fn an_empty_reply_of_a_program_leaves_the_original_in_the_bin() {
 
 /// Lets a flow move `out/a.csv` in a bucket that refuses two removals, and retries the job.
 ///
-/// Returns the numbers of objects in `out` and `done`, and of removals. `intervene` runs before each request.
-fn move_despite_refusals(keeps_tags: bool, intervene: fn(&Store, &Request)) -> [usize; 3] {
+/// Returns the numbers of objects in `out` and `done`, and of removals. `intervene` runs before each request,
+/// and returns true to refuse it.
+fn move_despite_refusals(keeps_tags: bool, intervene: fn(&Store, &Request) -> bool) -> [usize; 3] {
     let directory = tempfile::tempdir().unwrap();
     let store = Arc::new(Store::open(&directory.path().join("objects")).unwrap());
     let (listener, refusals) = (
@@ -513,9 +514,8 @@ fn move_despite_refusals(keeps_tags: bool, intervene: fn(&Store, &Request)) -> [
         for stream in listener.incoming() {
             let (objects, count) = (Arc::clone(&objects), Arc::clone(&count));
             let handle = move |request: &Request, body: &[u8]| {
-                intervene(&objects, request);
                 let removes = request.method == "DELETE" || request.parameter("delete").is_some();
-                if removes && count.fetch_add(1, SeqCst) < 2 {
+                if intervene(&objects, request) || (removes && count.fetch_add(1, SeqCst) < 2) {
                     return Ok(refuse("403 Forbidden", "AccessDenied"));
                 }
                 let response = objects.respond(request, body)?;
@@ -561,7 +561,7 @@ fn move_despite_refusals(keeps_tags: bool, intervene: fn(&Store, &Request)) -> [
 fn a_bucket_that_refuses_removals_gets_one_copy_of_a_finished_source() {
     for keeps_tags in [true, false] {
         assert_eq!(
-            move_despite_refusals(keeps_tags, |_, _| {}),
+            move_despite_refusals(keeps_tags, |_, _| false),
             [0, 1, 3],
             "{keeps_tags}"
         );
@@ -574,8 +574,18 @@ fn another_object_of_the_same_size_is_not_taken_for_the_copy() {
         if store.count_objects("done/") == 0 {
             store.insert("done/a.csv", b"2").unwrap();
         }
+        false
     };
     assert_eq!(move_despite_refusals(false, add_namesake), [0, 2, 3]);
+}
+
+#[test]
+fn a_copy_that_cannot_be_read_is_not_doubled() {
+    static READS: AtomicUsize = AtomicUsize::new(0);
+    let refuse_three_reads = |_: &Store, request: &Request| {
+        request.method == "GET" && request.key == "done/a.csv" && READS.fetch_add(1, SeqCst) < 3
+    };
+    assert_eq!(move_despite_refusals(false, refuse_three_reads), [0, 1, 3]);
 }
 
 #[test]
@@ -584,6 +594,7 @@ fn a_version_that_arrives_during_the_comparison_with_the_copy_stays() {
         if request.method == "GET" && request.key == "done/a.csv" {
             store.insert("out/a.csv", b"next").unwrap();
         }
+        false
     };
     assert_eq!(move_despite_refusals(false, replace_source), [1, 1, 1]);
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use filegrid_steps::StepContent;
-use filegrid_targets::{ByteStream, Partner, PartnerError, PartnerFile};
+use filegrid_targets::{ByteStream, Partner, PartnerError, PartnerFile, TargetError};
 use filegrid_tree::TreePath;
 use futures::TryStreamExt as _;
 use parking_lot::Mutex;
@@ -202,15 +202,23 @@ impl<'a> RemoteSource<'a> {
         let Some(source) = find(partner, path).await?.filter(fits) else {
             return Ok(Likeness::Different);
         };
-        if source.tag == copy.tag {
+        if source.tag == copy.tag || source.size == 0 {
             return Ok(Likeness::Equal);
         }
         // Azure gives each copy a tag of its own, and so does S3 for some kinds of encryption.
         let checksums = async |path: &str| match partner.read(path).await {
             Ok(bytes) => checksums_of(bytes, copy.size).await,
             Err(PartnerError::Missing) => Ok(None),
-            // An earlier file may be archived, or unreadable for this login.
-            Err(PartnerError::NotDone(error)) if error.is_refusal || error.is_cold => Ok(None),
+            // Another copy could double the file, and a removal could lose it.
+            Err(PartnerError::NotDone(error)) if error.is_refusal || error.is_cold => {
+                let text = format!(
+                    "cannot tell if {copy_path} is a copy of this file: {error}; make it readable, or move it away"
+                );
+                Err(PartnerError::NotDone(TargetError {
+                    is_permanent: true,
+                    ..TargetError::of_request(text)
+                }))
+            }
             Err(error) => Err(error),
         };
         let copied = checksums(copy_path).await?;
