@@ -347,7 +347,7 @@ impl<C: Transport> Client<C> {
             return outcome;
         };
         match self.request_change(&change).await {
-            Err(error) if error != MembersError::no_such_member(*id) => outcome,
+            Err(error) if error != MembersError::already_absent(*id) => outcome,
             _ => Ok(()),
         }
     }

@@ -36,7 +36,12 @@ pub enum MembersError {
 }
 
 impl MembersError {
-    pub(super) fn no_such_member(id: u64) -> Self {
+    /// Returns the refusal to remove a member whose absence is committed. Leaders before 0.4.2 send another text.
+    pub(super) fn already_absent(id: u64) -> Self {
+        Self::Refused(format!("there is no member {id} to remove"))
+    }
+
+    fn no_such_member(id: u64) -> Self {
         Self::Refused(format!("there is no member {id}"))
     }
 }
@@ -166,15 +171,7 @@ impl Member {
                         self.set_members(ChangeMembers::RemoveVoters([id].into())).await
                     }
                     Some(false) => self.set_members(ChangeMembers::RemoveNodes([id].into())).await,
-                    None => {
-                        // A client that repeats its removal takes this for success, so the removal must be committed.
-                        let committed = self.read_barrier().await;
-                        committed.map_err(|error| MembersError::NotNow(error.to_string()))?;
-                        match self.destination(id) {
-                            Some(_) => Err(MembersError::NotNow("another member leads".to_owned())),
-                            None => Err(MembersError::no_such_member(id)),
-                        }
-                    }
+                    None => Err(self.confirm_absence(id).await),
                 }
             }
             MembersChange::Demote(id) => {
@@ -189,6 +186,23 @@ impl Member {
                 .await
             }
             MembersChange::Transfer(id) => self.transfer_here(id).await,
+        }
+    }
+
+    /// Returns the reply to the removal of a member that the log of this leader lacks.
+    ///
+    /// A client that repeats its removal takes the refusal for success, so no later leader may have the member.
+    async fn confirm_absence(&self, id: u64) -> MembersError {
+        if let Err((why, _)) = self.read_index().await {
+            return MembersError::NotNow(why);
+        }
+        let receiver = self.inner.raft.metrics();
+        let metrics = receiver.borrow();
+        let members = &metrics.membership_config;
+        if members.membership().get_node(&id).is_none() && *members.log_id() <= metrics.last_applied {
+            MembersError::already_absent(id)
+        } else {
+            MembersError::NotNow("another change of the members is in progress".to_owned())
         }
     }
 

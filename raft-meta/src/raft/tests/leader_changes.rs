@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 use super::net::SimTransport;
 use super::play::play;
 use super::scenario::{Cluster, PATIENCE, start, until};
-use crate::raft::{Client, JointVoters, Member, MembersChange, ProposalResult, ProposeError};
+use crate::raft::{Client, JointVoters, Member, MembersChange, MembersError, ProposalResult, ProposeError};
 
 /// Longer than the time in which a member that has heard from a leader grants no vote.
 const LEASE: Duration = Duration::from_millis(1500);
@@ -110,6 +110,20 @@ fn a_client_learns_the_outcome_of_a_removal_whose_leader_is_replaced() {
             cluster.stop().await;
         });
     }
+}
+
+#[test]
+fn a_removal_that_is_not_committed_does_not_count_as_done() {
+    play(0, async {
+        let (cluster, leader, followers) = start(3).await;
+        let (member, learner) = (cluster.member(leader).unwrap(), followers[0]);
+        member.change(MembersChange::Demote(learner)).await.unwrap();
+        cluster.net.get().cut.insert(leader);
+        drop(begin_removal(&member, learner).await);
+        let repeated = member.change(MembersChange::Remove(learner)).await;
+        assert!(matches!(repeated, Err(MembersError::NotNow(_))), "{repeated:?}");
+        cluster.stop().await;
+    });
 }
 
 /// Proposes a command in a task, and gives it the time to become an entry.
