@@ -589,6 +589,24 @@ fn a_copy_that_cannot_be_read_is_not_doubled() {
 }
 
 #[test]
+fn a_copy_is_recognized_without_look_ups() {
+    let refuse_reads =
+        |_: &Store, request: &Request| request.method != "PUT" && request.key.starts_with("done/a");
+    assert_eq!(move_despite_refusals(true, refuse_reads), [0, 1, 3]);
+}
+
+#[test]
+fn an_unreadable_namesake_does_not_stop_the_first_attempt() {
+    let add_namesake = |store: &Store, request: &Request| {
+        if store.count_objects("done/") == 0 {
+            store.insert("done/a.csv", b"2").unwrap();
+        }
+        request.method == "GET" && request.key == "done/a.csv"
+    };
+    assert_eq!(move_despite_refusals(false, add_namesake), [0, 2, 3]);
+}
+
+#[test]
 fn a_version_that_arrives_during_the_comparison_with_the_copy_stays() {
     let replace_source = |store: &Store, request: &Request| {
         if request.method == "GET" && request.key == "done/a.csv" {

@@ -49,8 +49,8 @@ impl<'a> Attempt<'a> {
         }
         let (path, id) = (self.stored.source_path(), self.stored.source_id());
         let source = RemoteSource::new(flow, flow.partner(target)?, path, id);
-        let mut taken = self.stored.taken();
-        if !self.stored.job.is_fetched {
+        let (mut taken, was_fetched) = (self.stored.taken(), self.stored.job.is_fetched);
+        if !was_fetched {
             let download = self.receive(&source).await?;
             let earlier = self.earlier_download()?;
             let mut change = match earlier {
@@ -84,7 +84,7 @@ impl<'a> Attempt<'a> {
         }
         self.step = "after";
         // A file that the server does not show now may be in its next listing.
-        let is_removed = !self.keeps_source() && source.apply_fate(&self.stored.job).await?;
+        let is_removed = !self.keeps_source() && source.apply_fate(&self.stored.job, was_fetched).await?;
         self.stored
             .save(Vec::new(), if is_removed { Next::Removed } else { taken })
             .await

@@ -32,6 +32,8 @@ enum Likeness {
     Different,
     /// The source has changed during the comparison, and no job has taken the new version.
     Outdated,
+    /// The target does not let this login read one of them.
+    Unreadable(TargetError),
 }
 
 /// A file at a target with the identity that a listing has shown.
@@ -130,21 +132,21 @@ impl<'a> RemoteSource<'a> {
 
     /// Deletes or moves the file and its marker, each only if it is unchanged.
     ///
-    /// Returns true if that hit the file.
-    pub(super) async fn apply_fate(&self, job: &FlowJob) -> Result<bool, Interruption> {
+    /// Returns true if that hit the file. `is_repeated` is true if an earlier attempt may have begun this.
+    pub(super) async fn apply_fate(&self, job: &FlowJob, is_repeated: bool) -> Result<bool, Interruption> {
         // The marker goes first: the partner may write the next file as soon as this one is gone.
-        let has_kept_marker = !self.remove_marker(job).await?;
-        let is_removed =
-            self.presence().await? == Presence::Unchanged && self.remove_or_move(&self.path).await?;
+        let has_kept_marker = !self.remove_marker(job, is_repeated).await?;
+        let is_removed = self.presence().await? == Presence::Unchanged
+            && self.remove_or_move(&self.path, is_repeated).await?;
         if has_kept_marker {
             // The jobs of the other files may have ended meanwhile.
-            self.remove_marker(job).await?;
+            self.remove_marker(job, is_repeated).await?;
         }
         Ok(is_removed)
     }
 
     /// Removes the marker that has announced the file. Returns false if it stays for another file.
-    async fn remove_marker(&self, job: &FlowJob) -> Result<bool, Interruption> {
+    async fn remove_marker(&self, job: &FlowJob, is_repeated: bool) -> Result<bool, Interruption> {
         let plan = &self.flow.plan;
         let Some((path, id)) = plan.marker_of(&self.path).zip(job.marker) else {
             return Ok(true);
@@ -166,7 +168,7 @@ impl<'a> RemoteSource<'a> {
         }
         let marker = Self::new(self.flow, Arc::clone(&self.partner), path, id);
         if marker.presence().await? == Presence::Unchanged && !self.has_successor_for(&marker).await? {
-            match self.remove_or_move(&marker.path).await {
+            match self.remove_or_move(&marker.path, is_repeated).await {
                 Ok(_) | Err(PartnerError::Missing) => {}
                 Err(error) => return Err(error.into()),
             }
@@ -209,20 +211,18 @@ impl<'a> RemoteSource<'a> {
         let checksums = async |path: &str| match partner.read(path).await {
             Ok(bytes) => checksums_of(bytes, copy.size).await,
             Err(PartnerError::Missing) => Ok(None),
-            // Another copy could double the file, and a removal could lose it.
-            Err(PartnerError::NotDone(error)) if error.is_refusal || error.is_cold => {
-                let text = format!(
-                    "cannot tell if {copy_path} is a copy of this file: {error}; make it readable, or move it away"
-                );
-                Err(PartnerError::NotDone(TargetError {
-                    is_permanent: true,
-                    ..TargetError::of_request(text)
-                }))
-            }
             Err(error) => Err(error),
         };
-        let copied = checksums(copy_path).await?;
-        let is_equal = copied.is_some() && checksums(path).await? == copied;
+        let compared = async {
+            let copied = checksums(copy_path).await?;
+            Ok(copied.is_some() && checksums(path).await? == copied)
+        };
+        let is_equal = match compared.await {
+            Err(PartnerError::NotDone(error)) if error.is_refusal || error.is_cold => {
+                return Ok(Likeness::Unreadable(error));
+            }
+            compared => compared?,
+        };
         Ok(if find(partner, path).await? != Some(source) {
             Likeness::Outdated
         } else if is_equal {
@@ -233,7 +233,7 @@ impl<'a> RemoteSource<'a> {
     }
 
     /// Deletes a file, or moves it to `donePath`. Returns false if it has changed meanwhile, and stays.
-    async fn remove_or_move(&self, path: &TreePath) -> Result<bool, PartnerError> {
+    async fn remove_or_move(&self, path: &TreePath, is_repeated: bool) -> Result<bool, PartnerError> {
         let (plan, partner) = (&self.flow.plan, self.partner.as_ref());
         let Some((done, below)) = plan.done.as_ref().zip(path.strip_prefix(&plan.from)) else {
             return partner.remove(remote_path(path)).await.map(|()| true);
@@ -244,41 +244,60 @@ impl<'a> RemoteSource<'a> {
             .await?;
         let shown = look(partner, remote_path(&wanted)).await?;
         let is_listed = shown == Shown::Unknown;
-        let to = match shown {
-            Shown::Missing => remote_path(&wanted).to_owned(),
-            Shown::File(_) => {
-                let last = Mutex::new(None);
-                let is_taken = async |path: &str| {
-                    let found = find(partner, path).await?;
-                    Ok::<_, PartnerError>(
-                        found
-                            .map(|file| *last.lock() = Some((path.to_owned(), file)))
-                            .is_some(),
-                    )
-                };
-                let free = free_path(remote_path(&wanted), is_taken).await?;
-                // An object store moves by a copy and a removal. If only the removal has failed, one copy is enough.
-                if let Some((copy_path, copy)) = last.into_inner().filter(|(_, file)| file.tag.is_some()) {
-                    match self.compare(remote_path(path), (&copy_path, &copy)).await? {
-                        Likeness::Equal => return partner.remove(remote_path(path)).await.map(|()| true),
-                        Likeness::Outdated => return Ok(false),
-                        Likeness::Different => {}
-                    }
-                }
-                free
-            }
-            Shown::Unknown => {
-                let listed = self.neighbours(&wanted).await?;
-                let is_taken = async |path: &str| {
-                    Ok::<_, PartnerError>(listed.iter().any(|(other, _)| remote_path(other) == path))
-                };
-                free_path(remote_path(&wanted), is_taken).await?
-            }
+        let (to, last) = match shown {
+            Shown::Missing => (remote_path(&wanted).to_owned(), None),
+            Shown::File(_) | Shown::Unknown => self.free_name(&wanted, is_listed).await?,
         };
+        // An object store moves by a copy and a removal. If only the removal has failed, one copy is enough.
+        if let Some((copy_path, copy)) = last.filter(|(_, file)| file.tag.is_some()) {
+            match self.compare(remote_path(path), (&copy_path, &copy)).await? {
+                Likeness::Equal => return partner.remove(remote_path(path)).await.map(|()| true),
+                Likeness::Outdated => return Ok(false),
+                // Another copy could double the file, and a removal could lose it.
+                Likeness::Unreadable(error) if is_repeated => return Err(cannot_compare(&copy_path, &error)),
+                Likeness::Different | Likeness::Unreadable(_) => {}
+            }
+        }
         // Without look-ups the client could not check the name again.
         partner
             .rename(remote_path(path), &to, is_listed)
             .await
             .map(|()| true)
     }
+
+    /// Returns a free path like `wanted`, and the file with the number before it. `is_listed` avoids look-ups.
+    async fn free_name(
+        &self,
+        wanted: &TreePath,
+        is_listed: bool,
+    ) -> Result<(String, Option<(String, PartnerFile)>), PartnerError> {
+        let listed = if is_listed {
+            self.neighbours(wanted).await?
+        } else {
+            Vec::new()
+        };
+        let last = Mutex::new(None);
+        let is_taken = async |path: &str| {
+            let found = if is_listed {
+                let entry = listed.iter().find(|(other, _)| remote_path(other) == path);
+                entry.map(|(_, file)| file.clone())
+            } else {
+                find(self.partner.as_ref(), path).await?
+            };
+            let noted = found.map(|file| *last.lock() = Some((path.to_owned(), file)));
+            Ok::<_, PartnerError>(noted.is_some())
+        };
+        let free = free_path(remote_path(wanted), is_taken).await?;
+        Ok((free, last.into_inner()))
+    }
+}
+
+fn cannot_compare(copy_path: &str, cause: &TargetError) -> PartnerError {
+    let text = format!(
+        "cannot tell if /{copy_path} is a copy of this file: {cause}; make both readable, or move it away"
+    );
+    PartnerError::NotDone(TargetError {
+        is_permanent: true,
+        ..TargetError::of_request(text)
+    })
 }
