@@ -446,7 +446,12 @@ impl Lead {
         let probe = blocking(move || Ok(placement::has_failed(&directory, group)));
         let has_failed = matches!(timeout(DISK_PROBE_WAIT, probe).await, Ok(Ok(true)))
             || self.replicator.has_failed_write.load(Ordering::Acquire);
-        self.has_failed_disk.set(self.has_failed_disk.get() || has_failed);
+        if has_failed && !self.has_failed_disk.replace(true) {
+            tracing::info!(
+                group = format!("{group:016x}"),
+                "keeping a lost backup: the own disk has failed"
+            );
+        }
         // A start would wait for the removal for ever.
         if has_failed && !self.is_serving.get() {
             self.replicator.end();

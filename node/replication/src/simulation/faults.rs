@@ -40,7 +40,7 @@ pub(super) enum Fault {
     FullDisk,
     /// One write or sync returns an error.
     DiskError,
-    /// The disk of a primary dies while it waits for its backup.
+    /// The disk of a primary fails again and again while it waits for its backup.
     DeadDisk,
     /// The disks of the backups fail their probes for a moment of a failover.
     FailedProbe,
@@ -244,8 +244,14 @@ impl Run {
             .borrow_mut()
             .extend([(primary, backup), (backup, primary)]);
         self.pass(Duration::from_secs(1)).await;
-        let begun = clock::monotonic();
+        let noticed =
+            || world().trace.count("the log is fenced") + world().trace.count("the own disk has failed");
+        let (begun, noticed_before) = (clock::monotonic(), noticed());
         while self.clients.answered.get() < Some(begun) {
+            // One operation fails in each step. If they all belong to other jobs, the primary may remove its backup.
+            if !self.group().in_sync.contains_key(&backup) && noticed() == noticed_before {
+                break;
+            }
             if clock::monotonic() - begun > ANSWER_MAX {
                 return Err("no backup has replaced a primary with a dead disk".to_owned());
             }

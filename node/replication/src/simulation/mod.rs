@@ -112,7 +112,7 @@ fn a_catch_up_keeps_the_bytes_that_the_primary_has_lost() {
 #[test]
 #[ignore = "slow"]
 fn a_primary_that_cannot_serve_removes_no_backup() {
-    // In the last seed the dying disk stores a probe after it has failed a write of the log.
+    // In seed 49 the dying disk stores a probe after it has failed a write of the log.
     play_all(seeds(4).chain([49]), |seed| {
         assert_survives(seed, &[Fault::Deafness, Fault::DeadDisk]);
     });
