@@ -12,10 +12,9 @@ mod without_node;
 
 use std::path::{Path, PathBuf};
 use std::process::{self, Output};
-use std::time::{Duration, Instant};
 
 use filegrid_common::registry::RegistryCommand;
-use filegrid_harness::{ports, watchdog};
+use filegrid_harness::{poll, ports, watchdog};
 use filegrid_meta::cluster_state::{Start, StoreCommand};
 use filegrid_meta::config::{self, Overrides};
 use filegrid_meta::server::MemberServer;
@@ -58,16 +57,11 @@ impl TestCluster {
 
     /// Waits for the end of the elections. Members that start together elect several leaders in a row.
     fn wait_for_common_leader(&self) {
-        let deadline = Instant::now() + Duration::from_secs(60);
-        loop {
+        poll(|| {
             let statuses = self.serving.iter().map(|one| one.member().status());
             let views: Vec<_> = statuses.map(|status| (status.term, status.leader)).collect();
-            if views.iter().all(|view| view.1.is_some() && *view == views[0]) {
-                return;
-            }
-            assert!(Instant::now() < deadline, "{views:?}");
-            std::thread::sleep(Duration::from_millis(10));
-        }
+            views.iter().all(|view| view.1.is_some() && *view == views[0])
+        });
     }
 
     fn of(&self, name: &str) -> PathBuf {
