@@ -1,5 +1,6 @@
 //! Tests of flows, by the REST API of the program.
 
+mod bucket;
 mod flow;
 mod local;
 mod memory;
