@@ -36,7 +36,9 @@ pub enum MembersError {
 }
 
 impl MembersError {
-    /// Returns the refusal to remove a member whose absence is committed. Leaders before 0.4.2 send another text.
+    /// Returns the refusal to remove a member whose absence is committed.
+    ///
+    /// Leaders before 0.4.2 send another text.
     pub(super) fn already_absent(id: u64) -> Self {
         Self::Refused(format!("there is no member {id} to remove"))
     }

@@ -265,7 +265,9 @@ impl<'a> RemoteSource<'a> {
             .map(|()| true)
     }
 
-    /// Returns a free path like `wanted`, and the file with the number before it. `is_listed` avoids look-ups.
+    /// Returns a free path like `wanted`, and the file with the number before it.
+    ///
+    /// `is_listed` avoids look-ups.
     async fn free_name(
         &self,
         wanted: &TreePath,
