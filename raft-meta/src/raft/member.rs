@@ -10,6 +10,7 @@ use filegrid_common::rpc::{Destination, Method, Transport};
 use openraft::LogIdOptionExt;
 use openraft::error::{CheckIsLeaderError, RaftError};
 use tokio::sync::{Mutex, watch};
+use tokio::time::Instant;
 
 use super::addresses::AddressBook;
 use super::applier::{Applier, OpenraftAdapter};
@@ -54,6 +55,8 @@ pub(super) struct Inner {
     removed: watch::Receiver<bool>,
     /// True while this member must not propose entries.
     pub(super) paused: watch::Sender<bool>,
+    /// Last term with a leader, and the time at which this member has learned of that leader.
+    pub(super) last_election: watch::Receiver<(u64, Instant)>,
     /// Cluster version, which a new member must have reached.
     pub(super) required_level: parking_lot::Mutex<Level>,
 }
@@ -100,6 +103,7 @@ impl Member {
             .await
             .map_err(|error| failed(&error))?;
         let (paused, is_paused) = watch::channel(false);
+        let (elections, last_election) = watch::channel((0, Instant::now()));
         let proposer = Proposer::start(EntryProposer {
             raft: raft.clone(),
             carrier: Arc::clone(&carrier),
@@ -119,6 +123,7 @@ impl Member {
                 resumed,
                 removed: is_removed,
                 paused,
+                last_election,
                 required_level: Level::BASE.into(),
             }),
         };
@@ -130,7 +135,7 @@ impl Member {
             inner.log.clone(),
             inner.options.retention,
         ));
-        tokio::spawn(log_leader_changes(inner.raft.clone()));
+        tokio::spawn(note_leader_changes(inner.raft.clone(), elections));
         tokio::spawn(member.clone().complete_interrupted_changes());
         if !inner.options.address.is_empty() {
             tokio::spawn(member.clone().announce_address());
@@ -342,8 +347,8 @@ impl Member {
     }
 }
 
-/// Logs each new leader, and stops the Raft timer while this member is the only one.
-async fn log_leader_changes(raft: Raft) {
+/// Notes each new leader, and stops the Raft timer while this member is the only one.
+async fn note_leader_changes(raft: Raft, elections: watch::Sender<(u64, Instant)>) {
     let mut server = raft.server_metrics();
     let mut last = None;
     loop {
@@ -363,6 +368,7 @@ async fn log_leader_changes(raft: Raft) {
         if now.is_some() && now != last {
             let (term, leader) = now.unwrap_or_default();
             tracing::info!(leader, term, "the metadata cluster has a leader");
+            elections.send_replace((term, Instant::now()));
             last = now;
         }
         if server.changed().await.is_err() {

@@ -381,9 +381,17 @@ impl Member {
             .destination(id)
             .ok_or_else(|| MembersError::no_such_member(id))?;
         self.wait_caught_up(id).await?;
+        let lease = Duration::from_millis(self.inner.options.timing.election_max_ms);
+        // A new leader grants no vote during its first lease. A refused candidate would only depose it.
+        let (term, elected_at) = *self.inner.last_election.borrow();
+        let led = if term == status.term {
+            elected_at.elapsed()
+        } else {
+            Duration::ZERO
+        };
+        tokio::time::sleep(lease.saturating_sub(led)).await;
         // Without heartbeats the others may grant a vote. The guard resumes the heartbeats on every path.
         let _silence = Silence::begin(&self.inner);
-        let lease = Duration::from_millis(self.inner.options.timing.election_max_ms);
         // Up to three voters, the vote of this member is enough. Followers wait until their lease has ended.
         if status.voters().count() > 3 {
             tokio::time::sleep(lease).await;
@@ -410,13 +418,14 @@ impl Member {
     }
 }
 
-/// Suspends heartbeats and proposals of a leader until it is dropped.
+/// Suspends heartbeats, proposals and elections of a leader until it is dropped.
 struct Silence<'a>(&'a Inner);
 
 impl<'a> Silence<'a> {
     fn begin(inner: &'a Inner) -> Self {
         inner.paused.send_replace(true);
         inner.raft.runtime_config().heartbeat(false);
+        inner.raft.runtime_config().elect(false);
         Self(inner)
     }
 }
@@ -424,6 +433,7 @@ impl<'a> Silence<'a> {
 impl Drop for Silence<'_> {
     fn drop(&mut self) {
         self.0.raft.runtime_config().heartbeat(true);
+        self.0.raft.runtime_config().elect(true);
         self.0.paused.send_replace(false);
     }
 }

@@ -126,6 +126,21 @@ fn a_removal_that_is_not_committed_does_not_count_as_done() {
     });
 }
 
+#[test]
+fn a_new_leader_passes_on_its_role_in_one_election() {
+    play(0, async {
+        let (cluster, leader, followers) = start(3).await;
+        let [old, new] = [leader, followers[0]].map(|id| cluster.member(id).unwrap());
+        old.change(MembersChange::Transfer(followers[0])).await.unwrap();
+        let term = new.status().term;
+        new.hand_over().await;
+        let status = new.status();
+        assert!(status.leader.is_some_and(|id| id != status.id), "{status:?}");
+        assert_eq!(status.term, term + 1);
+        cluster.stop().await;
+    });
+}
+
 /// Proposes a command in a task, and gives it the time to become an entry.
 async fn begin_proposal(
     member: Member,
