@@ -1,5 +1,6 @@
 //! Tests of what folders mean for the control of other users, and for jobs.
 
+use filegrid_harness::poll;
 use filegrid_harness::receiver::Receiver;
 
 use super::*;
@@ -108,7 +109,7 @@ fn a_flow_needs_rights_only_on_its_paths_and_its_owner_sees_it_stopped() {
 
     set_folders(&server, &server.token, &id, &[closed("in/secret")]);
     let own = token(&server, PASSWORD);
-    filegrid_harness::poll(|| reason(&own).is_string());
+    poll(|| reason(&own).is_string());
     assert_eq!(
         expect(200, server.ask(&own, "GET", "/jobs", NONE))["items"][0]["id"],
         created["id"]
@@ -117,22 +118,118 @@ fn a_flow_needs_rights_only_on_its_paths_and_its_owner_sees_it_stopped() {
 }
 
 #[test]
-fn a_webhook_leaves_out_the_entry_that_a_folder_of_its_owner_covers() {
+fn a_shared_folder_stops_no_job_whose_directory_contains_its_name() {
     let receiver = Receiver::start();
     let server = Server::start_with(&[("webhook_networks", "127.0.0.1")]);
-    anna(
+    let id = anna(
         &server,
-        &json!({"scopes": "webhook.manage", "folders": [sales()]}),
+        &json!({"scopes": "webhook.manage retention.manage flow.manage"}),
     );
-    let webhook = json!({"url": receiver.url(), "types": ["file.created"], "ordered": true});
+    server.put("/home/sales/old.csv", b"1");
+    let jobs = [
+        (
+            "/webhooks",
+            json!({"url": receiver.url(), "types": ["file.created"]}),
+        ),
+        (
+            "/retention",
+            json!({"path": "/", "action": "delete", "olderThanDays": 30}),
+        ),
+        ("/flows", flow("/sales/in", "/out")),
+    ];
+    let own = token(&server, PASSWORD);
+    let routes = jobs.clone().map(|(route, job)| {
+        let created = expect(201, server.ask(&own, "POST", route, &job));
+        format!("{route}/{}", text(&created["id"]))
+    });
+
+    set_folders(&server, &server.token, &id, &[sales()]);
+    let own = token(&server, PASSWORD);
+    server.put("/home/sales/in/new.csv", b"1");
+    poll(|| server.get("/home/out/new.csv").status == 200);
+    assert!(receiver.accepted(1)[0].to_string().contains("/new.csv"));
+    for ((kind, job), route) in jobs.iter().zip(&routes) {
+        let changed = expect(200, server.ask(&own, "PATCH", route, &json!({"enabled": true})));
+        assert!(changed["status"]["stoppedReason"].is_null(), "{changed}");
+        // A new job would open what the folder hides.
+        expect(403, server.ask(&own, "POST", kind, job));
+    }
+    let wider = json!({"from": {"path": "/sales"}});
+    expect(403, server.ask(&own, "PATCH", &routes[2], &wider));
+
+    // This folder hides nothing.
+    let prices = json!({"name": "prices", "path": "/prices", "rights": ["list"]});
+    set_folders(&server, &server.token, &id, &[prices]);
+    let own = token(&server, PASSWORD);
+    expect(201, server.ask(&own, "POST", jobs[0].0, &jobs[0].1));
+    expect(403, server.ask(&own, "POST", "/flows", &flow("/prices", "/out")));
+}
+
+#[test]
+fn a_manager_cannot_replace_its_closed_folder_by_a_shared_one() {
+    let server = Server::start();
+    let id = anna(
+        &server,
+        &json!({"scopes": ACCOUNT_SCOPES, "folders": [closed("hr")]}),
+    );
+    let desk = token(&server, PASSWORD);
+    let shared = json!([{"name": "hr", "path": "/open", "rights": ["list"]}]);
+    let deputy = json!({
+        "Username": "deputy", "Password": PASSWORD, "AccessRights": "RW", "Chroot": "/", "Folders": shared,
+    });
     expect(
-        201,
-        server.ask(&token(&server, PASSWORD), "POST", "/webhooks", &webhook),
+        403,
+        server.ask(
+            &desk,
+            "PATCH",
+            "/ftpaccounts",
+            &json!({"Id": id, "Folders": shared}),
+        ),
     );
-    server.put("/home/sales/hidden.csv", b"1");
-    server.put("/home/open.csv", b"1");
-    let first = receiver.accepted(1)[0].to_string();
-    assert!(first.contains("/open.csv"), "{first}");
+    expect(403, server.ask(&desk, "POST", "/ftpaccounts/create", &deputy));
+}
+
+#[test]
+fn a_manager_redirects_no_uploads_from_a_directory_that_its_folder_hides() {
+    let server = Server::start();
+    anna(&server, &json!({"scopes": ACCOUNT_SCOPES, "folders": [sales()]}));
+    let id = anna(&server, &json!({"username": "shop"}));
+    server.put("/home/sales/order.csv", b"1");
+    let inbox = json!({"name": "sales", "path": "/open", "rights": ["upload"]});
+    let change = json!({"Id": id, "Folders": [inbox]});
+    expect(
+        403,
+        server.ask(&token(&server, PASSWORD), "PATCH", "/ftpaccounts", &change),
+    );
+}
+
+#[test]
+fn a_retry_takes_no_file_out_of_a_folder_that_was_closed_since() {
+    let server = Server::start();
+    let id = anna(&server, &json!({"scopes": "flow.manage"}));
+    let mut settings = flow("/in", "/out");
+    (settings["after"], settings["failedPath"]) = (json!("delete"), json!("/failed"));
+    server.put("/home/out/a.txt", b"there");
+    let created = expect(
+        201,
+        server.ask(&token(&server, PASSWORD), "POST", "/flows", &settings),
+    );
+    let route = format!("/flows/{}", text(&created["id"]));
+    server.put("/home/in/a.txt", b"new");
+    poll(|| server.get("/home/failed/a.txt").status == 200);
+    let change = json!({"failedPath": "/other", "ifExists": "replace"});
+    expect(
+        200,
+        server.ask(&token(&server, PASSWORD), "PATCH", &route, &change),
+    );
+
+    set_folders(&server, &server.token, &id, &[closed("failed")]);
+    let own = token(&server, PASSWORD);
+    let jobs = expect(200, server.ask(&own, "GET", &format!("{route}/jobs"), NONE));
+    let retry = format!("{route}/jobs/{}/retry", text(&jobs["items"][0]["id"]));
+    let refused = expect(409, server.ask(&own, "POST", &retry, NONE));
+    assert!(text(&refused["detail"]).contains("closed"), "{refused}");
+    assert_eq!(server.get("/home/out/a.txt").body, b"there");
 }
 
 #[test]

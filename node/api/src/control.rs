@@ -5,6 +5,8 @@
 use filegrid_auth::{Principal, Scope, Scopes};
 use filegrid_base::error::Error;
 use filegrid_common::registry::{AccountView, Registry, Resource, Rights};
+use filegrid_files::Gate;
+use filegrid_tree::TreePath;
 use uuid::Uuid;
 
 use crate::jobs::Job;
@@ -37,6 +39,14 @@ pub(crate) fn require_control(caller: &Principal, user: &AccountView, scopes: Sc
              rights there"
         )))
     })
+}
+
+/// Returns true if nothing is stored at a path of the tree. Only the home node can tell.
+pub(crate) fn is_empty(gate: &Gate, caller: &Principal, path: &TreePath) -> bool {
+    let association = caller.association;
+    let usage = || gate.usage(association, Some((caller.account?, path))).ok();
+    matches!(gate.registry().remote_home(association), Ok(None))
+        && usage().is_some_and(|usage| usage.entries == 0 && usage.bytes == 0)
 }
 
 /// Refuses targets and keys by which a caller with folders would reach the files of other jobs.

@@ -1,4 +1,4 @@
-//! `…/dependents`: what depends on an account or API user, and its transfer to another owner.
+//! `…/dependents`: what depends on an account, API user or provider, and its transfer to another owner.
 //!
 //! A job acts with the present rights of its owner: an account, an API user, or the association itself.
 
@@ -71,12 +71,10 @@ impl Job<'_> {
         let Some(caller) = caller else {
             return Ok(());
         };
-        let ((id, kind, ..), mut object) = (self.facts(), self.object());
+        let ((id, kind, ..), object) = (self.facts(), self.object());
         if !caller.sees(&object) {
             return Err(Error::NotFound(format!("the {kind} {id} does not exist")));
         }
-        // With another owner, a webhook also reports the entries that the caller's folders cover.
-        object.created_by = ASSOCIATION_OWNER;
         caller.require_for(&object, &self.needed_scopes()?)
     }
 
@@ -228,20 +226,22 @@ pub(crate) fn is_preview(exchange: &Exchange) -> bool {
     exchange.head().method() == "POST"
 }
 
-/// Returns the jobs that a command would stop. A `caller` of `None` is the operator.
+/// Returns the jobs that some commands would stop. A `caller` of `None` is the operator.
 ///
 /// # Errors
 ///
-/// If the registry would refuse the command.
+/// If the registry would refuse a command.
 pub(crate) fn stopped_by(
     registrar: &RegistryWriter,
     caller: Option<&Principal>,
     association: AssociationId,
-    command: &RegistryCommand,
+    commands: &[RegistryCommand],
 ) -> Result<DependentsJson, Error> {
     let registry = registrar.current();
     let mut planned = Registry::clone(&registry);
-    planned.apply(command)?;
+    for command in commands {
+        planned.apply(command)?;
+    }
     let items = Job::all(&registry, association)
         .filter(|job| job.lost_right(&planned).is_some() && job.lost_right(&registry).is_none())
         .map(|job| job.to_dependent(caller))
@@ -311,12 +311,12 @@ pub(crate) fn routes() -> Vec<Route<Api>> {
     ]
 }
 
-/// Gives the jobs of a user another owner, one after the other.
+/// Gives the jobs of the users for whom `owns` is true another owner, one after the other.
 async fn take_over(
     registrar: &RegistryWriter,
     exchange: &mut Exchange,
     caller: Option<&Principal>,
-    owner: &Owner,
+    (association, owns): (AssociationId, &dyn Fn(&str) -> bool),
 ) -> Result<(), Error> {
     let request: TakeOverRequest = body::read(exchange).await?;
     let registry = registrar.current();
@@ -334,8 +334,8 @@ async fn take_over(
             return Err(Error::Forbidden(detail.to_owned()));
         }
     };
-    let mut jobs: Vec<_> = Job::all(&registry, owner.association)
-        .filter(|job| owner.owns(job.facts().2))
+    let mut jobs: Vec<_> = Job::all(&registry, association)
+        .filter(|job| owns(job.facts().2))
         .collect();
     if let Some(ids) = &request.ids {
         jobs.retain(|job| ids.contains(&job.facts().0));
@@ -345,7 +345,7 @@ async fn take_over(
         jobs.iter().try_for_each(|job| job.require_rights(caller))?;
     }
     for job in jobs.into_iter().filter(|job| job.require_rights(caller).is_ok()) {
-        let command = job.transfer(owner.association, new_owner.clone());
+        let command = job.transfer(association, new_owner.clone());
         registrar.submit_by(exchange.author(), command).await?;
     }
     Ok(())
@@ -359,9 +359,33 @@ async fn serve(
     owner: &Owner,
 ) -> Result<DependentsJson, Error> {
     if exchange.head().method() == "POST" {
-        take_over(registrar, exchange, caller, owner).await?;
+        let owns = |created_by: &str| owner.owns(created_by);
+        take_over(registrar, exchange, caller, (owner.association, &owns)).await?;
     }
     Ok(dependents_of(&registrar.current(), caller, owner))
+}
+
+/// Lists the jobs of a provider's accounts, after a `POST` has transferred some.
+pub(crate) async fn serve_for_provider(
+    registrar: &RegistryWriter,
+    exchange: &mut Exchange,
+    caller: &Principal,
+    provider: &Resource,
+) -> Result<DependentsJson, Error> {
+    let (registry, association) = (registrar.current(), provider.association);
+    let owns = |created_by: &str| {
+        let account = account_of_creator(created_by).and_then(|id| registry.account(association, id));
+        let person = account.and_then(|account| account.logins.identity.as_ref());
+        person.is_some_and(|person| person.provider == provider.id)
+    };
+    if exchange.head().method() == "POST" {
+        take_over(registrar, exchange, Some(caller), (association, &owns)).await?;
+    }
+    let registry = registrar.current();
+    let jobs = Job::all(&registry, association).filter(|job| owns(job.facts().2));
+    Ok(DependentsJson {
+        items: jobs.map(|job| job.to_dependent(Some(caller))).collect(),
+    })
 }
 
 impl Api {

@@ -1,7 +1,5 @@
 //! Rights of webhooks, mirrors and other objects: those of the user that has created them.
 
-use std::sync::Arc;
-
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_common::registry::{
@@ -61,9 +59,11 @@ impl<'a> From<&'a Webhook> for CreatedObject<'a> {
 
 impl CreatedObject<'_> {
     /// Works like [`missing_right`], but needs rights on files only where the object uses them.
+    ///
+    /// A shared folder hides the entry with its name from the creator, but not from the creator's jobs.
     #[must_use]
     pub fn missing_right(&self, registry: &Registry, scopes: &[Scope]) -> Option<String> {
-        let in_view = |view: &AccountView| self.paths.missing_right(view, true, scopes);
+        let in_view = |view: &AccountView| self.paths.missing_right(&view.uncovered(|_| true), scopes);
         find_missing(
             registry,
             self.association,
@@ -74,11 +74,13 @@ impl CreatedObject<'_> {
         )
     }
 
-    /// Returns the folders and rights of the creator; `None` if its scopes alone describe its rights.
+    /// Returns false if the creator's folders deny a right at or below a path that the settings do not specify.
     #[must_use]
-    pub fn creator_view(&self, registry: &Registry) -> Option<Arc<AccountView>> {
-        let account = registry.account(self.association, account_of_creator(self.created_by)?)?;
-        partial_view(account).ok()?
+    pub fn may_use(&self, registry: &Registry, path: &str, right: Right) -> bool {
+        let account =
+            account_of_creator(self.created_by).and_then(|id| registry.account(self.association, id));
+        let view = account.and_then(|account| partial_view(account).ok()?);
+        view.is_none_or(|view| view.uncovered(|_| true).rights_below(path).has(right))
     }
 }
 
@@ -131,8 +133,36 @@ impl Principal {
     ///
     /// [`Error::Forbidden`], which names the right.
     pub fn require_rights_for(&self, object: &CreatedObject<'_>, scopes: &[Scope]) -> Result<(), Error> {
-        let (view, is_owner) = (self.view.as_deref(), self.is_creator(object.created_by));
-        refuse_missing(view.and_then(|view| object.paths.missing_right(view, is_owner, scopes)))
+        refuse_missing(self.view.as_deref().and_then(|view| {
+            if self.is_creator(object.created_by) {
+                object.paths.missing_right(&view.uncovered(|_| true), scopes)
+            } else {
+                object.paths.missing_right(view, scopes)
+            }
+        }))
+    }
+
+    /// Works like [`Principal::require_for`] for an object that the user creates, or changes from `old`.
+    ///
+    /// `is_empty` returns true if nothing is stored at a path of the tree.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Forbidden`], which names the scope or the right.
+    pub fn require_for_new(
+        &self,
+        (old, new): (Option<&CreatedObject<'_>>, &CreatedObject<'_>),
+        scopes: &[Scope],
+        is_empty: &dyn Fn(&TreePath) -> bool,
+    ) -> Result<(), Error> {
+        scopes
+            .iter()
+            .try_for_each(|scope| self.require_somewhere(*scope))?;
+        let kept = old
+            .filter(|old| self.is_creator(old.created_by))
+            .map(|old| old.paths);
+        let view = self.view.as_deref();
+        refuse_missing(view.and_then(|view| new.paths.missing_right_of_new(kept, view, scopes, is_empty)))
     }
 }
 

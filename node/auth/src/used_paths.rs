@@ -36,21 +36,32 @@ type UsedPath = (TreePath, &'static [Scope]);
 
 impl UsedPaths<'_> {
     /// Returns a right of the object's scopes that a view lacks where the object needs it.
+    pub(super) fn missing_right(self, view: &AccountView, scopes: &[Scope]) -> Option<Right> {
+        self.in_tree()
+            .iter()
+            .find_map(|used| right_missing_at(view, used, scopes))
+    }
+
+    /// Works like [`Self::missing_right`] for new settings, which must open no entry that a folder covers.
     ///
-    /// The owner of a webhook needs no right on entries that its folders cover: the webhook leaves them out.
-    pub(super) fn missing_right(self, view: &AccountView, is_owner: bool, scopes: &[Scope]) -> Option<Right> {
-        let uncovered = (is_owner && matches!(self, Self::Webhook(_))).then(|| view.uncovered(|_| true));
-        self.in_tree().into_iter().find_map(|(path, applying)| {
-            let scopes: Vec<_> = scopes
-                .iter()
-                .copied()
-                .filter(|scope| applying.contains(scope))
-                .collect();
-            // A webhook for nothing but a covered entry stops, instead of falling silent.
-            let uncovered = uncovered
-                .as_ref()
-                .filter(|_| view.place_of(path.as_str()).is_some());
-            right_missing_below(uncovered.unwrap_or(view), path.as_str(), &scopes)
+    /// A path may contain such an entry if the `old` settings have that path too, or if the entry `is_empty`.
+    pub(super) fn missing_right_of_new(
+        self,
+        old: Option<Self>,
+        view: &AccountView,
+        scopes: &[Scope],
+        is_empty: &dyn Fn(&TreePath) -> bool,
+    ) -> Option<Right> {
+        let kept = old.map(Self::in_tree).unwrap_or_default();
+        let (whole, with_empty) = (view.uncovered(|_| true), view.uncovered(is_empty));
+        self.in_tree().iter().find_map(|used| {
+            let view = match view.place_of(used.0.as_str()) {
+                _ if kept.contains(used) => &whole,
+                Some(_) => &with_empty,
+                // The author means the shared folder with this name, which no job reaches.
+                None => view,
+            };
+            right_missing_at(view, used, scopes)
         })
     }
 
@@ -72,6 +83,11 @@ impl UsedPaths<'_> {
             .map(|(path, scopes)| (root.join(&path), scopes))
             .collect()
     }
+}
+
+fn right_missing_at(view: &AccountView, (path, applying): &UsedPath, scopes: &[Scope]) -> Option<Right> {
+    let needed = scopes.iter().copied().filter(|scope| applying.contains(scope));
+    right_missing_below(view, path.as_str(), &needed.collect::<Vec<_>>())
 }
 
 fn whole_root() -> Vec<UsedPath> {

@@ -1,6 +1,8 @@
 //! Decisions of people about jobs. Each is stored in one commit with the event that names its person.
 
+use filegrid_auth::CreatedObject;
 use filegrid_base::history::{ActivityKind, split_actor_name};
+use filegrid_common::registry::Right;
 use filegrid_tree::Origin;
 use serde::Serialize;
 use serde_json::json;
@@ -33,8 +35,18 @@ pub(crate) async fn decide(
         return Ok(JobChange::Ended);
     };
     let (event, job, mut unsettled) = (event(&stored, decision, &person), &mut stored.job, None);
+    // The flow may have another `failedPath` by now, so its owner's rights on its paths say nothing about this one.
+    let is_closed = job.moved_to.as_ref().is_some_and(|path| {
+        let registry = flow.context.registrar.current();
+        !CreatedObject::from(flow.resource).may_use(&registry, path, Right::Download)
+    });
     match decision {
         FlowDecision::GiveUp => return stored.give_up(event).await.map(|()| JobChange::Ended),
+        FlowDecision::Retry | FlowDecision::Confirm if is_closed => {
+            let reason = "cannot continue the job: its file is in a folder that is closed to the flow's owner; give \
+                          the job up, or let another user take the flow over";
+            return Err(Interruption::Permanent(reason.to_owned()));
+        }
         FlowDecision::Retry => job.restart(),
         FlowDecision::Confirm => {
             let Some(delivery) = job

@@ -41,18 +41,10 @@ fn directory_at(view: &dyn View, flow: JobKey, path: &TreePath) -> Result<Option
     })
 }
 
-/// Returns false if the flow would show its owner the names in a directory that the owner may not list.
-fn may_follow(registry: &Registry, flow: &Resource, path: &TreePath) -> bool {
-    let view = CreatedObject::from(flow).creator_view(registry);
-    view.is_none_or(|view| view.rights_below(path.as_str()).has(Right::List))
-}
-
 /// Returns the plan of a flow, with the present path of its source directory.
 pub(crate) fn present_plan(view: &dyn View, registry: &Registry, flow: &Resource) -> Result<FlowPlan, Error> {
     let (key, mut plan) = (JobKey::of(flow), FlowPlan::of(flow)?);
-    if let Some(path) = SourceDirectory::read(view, key)?.moved_to(view, key, &plan)?
-        && may_follow(registry, flow, &path)
-    {
+    if let Some(path) = SourceDirectory::read(view, key)?.moved_to((view, registry), flow, &plan)? {
         plan.follow(path);
     }
     Ok(plan)
@@ -63,15 +55,24 @@ impl SourceDirectory {
         Ok(rows::read(view, &flow.row(Consumer::Flow, &[DIRECTORY_ROW]))?.unwrap_or_default())
     }
 
-    /// Returns the path to which the missing source directory was moved, if it is below the flow's root.
-    fn moved_to(&self, view: &dyn View, flow: JobKey, plan: &FlowPlan) -> Result<Option<TreePath>, Error> {
+    /// Returns the path to which the missing source directory was moved, if the flow's owner may list it there.
+    fn moved_to(
+        &self,
+        (view, registry): (&dyn View, &Registry),
+        flow: &Resource,
+        plan: &FlowPlan,
+    ) -> Result<Option<TreePath>, Error> {
+        let may_follow = |path: &TreePath| {
+            path.starts_with(&plan.root)
+                && CreatedObject::from(flow).may_use(registry, path.as_str(), Right::List)
+        };
         match self
             .ids
             .last()
             .filter(|_| !plan.is_fetching() && self.path == plan.home.as_str())
         {
-            Some(id) if directory_at(view, flow, &plan.home)?.is_none() => {
-                Ok(path_of_directory(view, Id(*id))?.filter(|path| path.starts_with(&plan.root)))
+            Some(id) if directory_at(view, JobKey::of(flow), &plan.home)?.is_none() => {
+                Ok(path_of_directory(view, Id(*id))?.filter(may_follow))
             }
             Some(_) | None => Ok(None),
         }
@@ -153,9 +154,10 @@ impl<'a> MovedSource<'a> {
             return Ok(Vec::new());
         }
         let view = flow.context.client.view();
-        let moved_to = self.directory.moved_to(view.as_ref(), flow.key, plan)?;
         let registry = flow.context.registrar.current();
-        let moved_to = moved_to.filter(|path| may_follow(&registry, flow.resource, path));
+        let moved_to = self
+            .directory
+            .moved_to((view.as_ref(), &registry), flow.resource, plan)?;
         self.needs_restart = *moved_to.as_ref().unwrap_or(&plan.home) != plan.from;
         self.is_moved |= moved_to.is_some();
         if let Some(id) = directory_at(view.as_ref(), flow.key, &plan.home)? {

@@ -93,7 +93,7 @@ impl Flow<'_> {
         is_success: bool,
         met: Option<&Outage>,
     ) -> Result<Option<RowChange>, Error> {
-        if self.plan.settings.to.target.is_none() {
+        if self.plan.settings.to.target.is_none() || (!is_success && met.is_none()) {
             return Ok(None);
         }
         Ok(match (is_success, self.has_outage()?, met) {

@@ -3,7 +3,6 @@
 use filegrid_auth::{self as auth, CreatedObject, Scope};
 use filegrid_common::registry::{Registry, Webhook};
 use filegrid_files::events::needs_history;
-use filegrid_tree::TreePath;
 
 /// Returns the scopes that the creator of a webhook needs.
 #[must_use]
@@ -17,17 +16,6 @@ pub fn needed_scopes(webhook: &Webhook) -> Vec<Scope> {
 /// Returns the reason why a webhook must not send anything; `None` if it may.
 pub(super) fn stopped_reason(registry: &Registry, webhook: &Webhook) -> Option<String> {
     auth::stopped_reason(registry, &webhook.into(), &needed_scopes(webhook))
-}
-
-/// Returns the entries that folders of the creator cover, from the root of the webhook.
-pub(super) fn covered_paths(registry: &Registry, webhook: &Webhook) -> Vec<TreePath> {
-    let Some(view) = CreatedObject::from(webhook).creator_view(registry) else {
-        return Vec::new();
-    };
-    let root = TreePath::from_walk(&webhook.root);
-    view.covered_paths()
-        .filter_map(|path| path.strip_prefix(&root))
-        .collect()
 }
 
 /// Returns true if a webhook that is not stopped may send events that need `history.read`.

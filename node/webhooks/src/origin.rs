@@ -8,7 +8,7 @@ use filegrid_common::calendar;
 use filegrid_files::events::{EventFilter, needs_history};
 use serde::{Deserialize, Serialize};
 
-use super::access::{covered_paths, has_history};
+use super::access::has_history;
 use super::delivery::DeliveryAttempt;
 use super::job::WebhookJob;
 use super::rows::StoredDelivery;
@@ -82,8 +82,7 @@ impl WebhookJob<'_> {
         let account = account_of_creator(&settings.webhook.created_by)
             .and_then(|id| registry.account(self.key.association, id))
             .filter(|account| !account.logins.scopes.has(Scope::HistoryRead));
-        let covered = covered_paths(&registry, &settings.webhook);
-        let filter = settings.filter.clone().without(covered);
+        let filter = settings.filter.clone();
         filter.read_by(account.cloned(), settings.webhook.created_at)
     }
 

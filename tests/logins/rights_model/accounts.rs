@@ -231,12 +231,13 @@ impl Run<'_> {
     /// Lets a manager invite the owner of an account. The link stays open, is withdrawn, or is used.
     pub(super) fn invite(&mut self, manager: usize, index: usize) {
         let route = format!("/ftpaccounts/id/{}/invitation", self.people[index].id);
-        let is_allowed = self.people[index]
-            .rights
-            .grant
-            .is_within(&[&self.people[manager].rights.grant]);
+        let grant = &self.people[index].rights.grant;
+        let verdict = Verdict::of(
+            !grant.hides_entries(),
+            grant.is_within(&[&self.people[manager].rights.grant]),
+        );
         let response = self.ask(Some(manager), "POST", &route, &json!({"send": false}));
-        if !check_outcome(Verdict::of(true, is_allowed), &response) {
+        if !check_outcome(verdict, &response) {
             return;
         }
         let token = text(&response.json()["url"])

@@ -185,6 +185,11 @@ impl Grant {
             .collect()
     }
 
+    /// Returns true if a shared folder hides an entry, on which the user's jobs keep their rights.
+    pub(super) fn hides_entries(&self) -> bool {
+        self.borders.iter().any(|border| self.name_of(border).is_none())
+    }
+
     fn is_restricted(&self, path: &str) -> bool {
         !self.has(self.rights_at(parent(path)), path)
     }

@@ -162,17 +162,16 @@ pub(super) fn require_file_rights(
 ) -> Result<(), Error> {
     require_file_scopes(caller, rights.anywhere(access))?;
     let (own, view) = (view_of(caller), rights.view(access, chroot)?);
-    let Some((path, right)) = own.excess_of(&view).first().copied() else {
+    let Some((name, right)) = own.first_excess_of(&view) else {
         return Ok(());
     };
-    let name = view.name_of(path).unwrap_or_default();
     Err(forbidden(format!(
         "the account has the right {} in its directory {name}, which you lack there",
         right.name()
     )))
 }
 
-/// Checks that a change keeps each upload folder whose directory the caller does not reach.
+/// Checks that a change keeps each upload directory that the caller does not reach.
 ///
 /// Otherwise the account's next upload to that name could arrive where the caller reads it.
 ///
@@ -181,24 +180,31 @@ pub(super) fn require_file_rights(
 /// [`Error::Forbidden`], which names the folder.
 pub(super) fn refuse_redirection(
     caller: &Principal,
-    account: &Account,
-    change: &AccountChange,
+    (account, change): (&Account, &AccountChange),
+    is_empty: &dyn Fn(&TreePath) -> bool,
 ) -> Result<(), Error> {
     let chroot = change.chroot.as_ref().unwrap_or(&account.chroot);
     let rights = account.file_rights.with(&change.file_rights, None);
     let (own, old) = (view_of(caller), account.view()?);
     let new = rights.view(account.access, chroot)?;
-    let redirected = old.places().skip(1).find(|folder| {
+    let unreached = old.places().skip(1).filter(|folder| {
         // `AccessRights` can close a shared upload folder in a first step.
         let is_suspended = folder.rights == Rights::NONE && !folder.path.starts_with(old.root());
-        (folder.rights.has(Right::Upload) || is_suspended)
-            && own.place_of(folder.path.as_str()).is_none()
-            && new.locate(&folder.name).as_ref() != Some(&folder.path)
+        (folder.rights.has(Right::Upload) || is_suspended) && own.place_of(folder.path.as_str()).is_none()
     });
-    redirected.map_or(Ok(()), |folder| {
+    let covered = own
+        .covered_paths()
+        .filter(|path| old.rights_at(path.as_str()).has(Right::Upload) && !is_empty(path));
+    let redirected = unreached
+        .map(|folder| &folder.path)
+        .chain(covered)
+        .find_map(|path| {
+            old.name_of(path)
+                .filter(|name| new.locate(name).as_ref() != Some(path))
+        });
+    redirected.map_or(Ok(()), |name| {
         Err(forbidden(format!(
-            "cannot remove or redirect the folder {}: you do not reach its directory; ask an administrator who does",
-            folder.name
+            "cannot remove or redirect the folder {name}: you do not reach its directory; ask an administrator who does"
         )))
     })
 }

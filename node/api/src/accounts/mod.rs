@@ -32,7 +32,7 @@ use uuid::Uuid;
 use self::guards::sets_credentials;
 use self::invitations::OpenInvitationJson;
 use self::request::{AccountRequest, create, missing_field};
-use crate::control::require_control;
+use crate::control::{is_empty, require_control};
 use crate::dependents::{is_preview, stopped_by};
 use crate::request::body;
 use crate::response::OK;
@@ -254,7 +254,8 @@ impl Api {
         check_new_rights(&self.grantor(&principal, id), &account, &mut change, is_opening)?;
         let guards = CallerGuards::of(&self.registrar.current(), &principal)?;
         check_change((&principal, &guards), &account, &change)?;
-        refuse_redirection(&principal, &account, &change)?;
+        let is_empty = |path: &TreePath| is_empty(&self.gate, &principal, path);
+        refuse_redirection(&principal, (&account, &change), &is_empty)?;
         guards.pin(&principal, &account, &mut change);
         let command = RegistryCommand::UpdateAccount {
             association,
@@ -262,7 +263,7 @@ impl Api {
             change,
         };
         if is_preview(exchange) {
-            let stopped = stopped_by(&self.registrar, Some(&principal), association, &command)?;
+            let stopped = stopped_by(&self.registrar, Some(&principal), association, &[command])?;
             return self.json_of(exchange, &stopped).await;
         }
         let before = self.registrar.current();
@@ -298,18 +299,9 @@ impl Api {
     ///
     /// A caller that removes a folder of its own gets the covered name back, if nothing is stored there.
     fn grantor(&self, caller: &Principal, account: u64) -> Principal {
-        let (mut grantor, association) = (caller.clone(), caller.association);
-        let is_empty = |path: &TreePath| {
-            let usage = self.gate.usage(association, Some((account, path)));
-            usage.is_ok_and(|usage| usage.entries == 0 && usage.bytes == 0)
-        };
-        if caller.account == Some(account)
-            && matches!(self.registrar.registry().remote_home(association), Ok(None))
-        {
-            grantor.view = caller
-                .view
-                .as_ref()
-                .map(|view| Arc::new(view.uncovered(is_empty)));
+        let mut grantor = caller.clone();
+        if let Some(view) = grantor.view.as_mut().filter(|_| caller.account == Some(account)) {
+            *view = Arc::new(view.uncovered(|path| is_empty(&self.gate, caller, path)));
         }
         grantor
     }
@@ -412,10 +404,10 @@ fn check_new_rights(
             "Folders: the rules of the provider set the Rights and Folders of this account; change those";
         return Err(Error::BadRequest(detail.to_owned()));
     }
-    let gains = !account
+    let gains = account
         .view()?
-        .excess_of(&rights.view(root.0, root.1)?)
-        .is_empty();
+        .first_excess_of(&rights.view(root.0, root.1)?)
+        .is_some();
     if !is_opening && !gains {
         // A manager that loses a folder gains control there.
         return require_control(caller, &rights.view(root.0, root.1)?, account.logins.scopes);

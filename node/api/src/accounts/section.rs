@@ -160,7 +160,7 @@ fn draft(context: &SectionContext<'_>, mut object: WantedObject<'_>) -> Result<D
             guards.keep_inherited(old, &mut account);
             let change = replacement(old, account, password_hash);
             check_change((principal, &guards), old, &change)?;
-            refuse_redirection(context.caller, old, &change)?;
+            refuse_redirection(context.caller, (old, &change), &|_| false)?;
             RegistryCommand::UpdateAccount {
                 association,
                 id: old.id,

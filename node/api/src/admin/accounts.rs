@@ -186,7 +186,7 @@ impl Admin {
             change: request.into_change(password_hash, &old.unwrap_or_default())?,
         };
         if is_preview(exchange) {
-            let stopped = stopped_by(&self.registrar, None, association, &update)?;
+            let stopped = stopped_by(&self.registrar, None, association, &[update])?;
             return self.json_of(exchange, &stopped).await;
         }
         let before = self.registrar.current();

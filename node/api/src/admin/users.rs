@@ -50,7 +50,7 @@ impl Admin {
         let request: UpdateRequest = body::read(exchange).await?;
         let update = request.into_command(association, exchange.parameter(1), None);
         if is_preview(exchange) {
-            let stopped = stopped_by(&self.registrar, None, association, &update)?;
+            let stopped = stopped_by(&self.registrar, None, association, &[update])?;
             return self.json_of(exchange, &stopped).await;
         }
         self.registrar.submit_by(exchange.author(), update).await?;

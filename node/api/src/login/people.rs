@@ -1,10 +1,10 @@
 //! Accounts of people whom a provider confirms, with rights from its rules and their last groups.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use filegrid_auth::{RegistryWriter, is_inside};
+use filegrid_auth::{RegistryWriter, account_of_creator, is_inside};
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{Party, Slice};
@@ -19,6 +19,7 @@ use filegrid_oidc::{Person, PersonRights, ProviderSettings};
 use filegrid_tree::TreePath;
 
 use crate::FolderCreator;
+use crate::jobs::Job;
 use crate::limits::NAMESAKES_MAX_COUNT;
 use crate::resources::settings_of;
 
@@ -150,10 +151,11 @@ impl<'a> People<'a> {
     }
 
     /// Returns the roots and folders that accounts have or have had.
-    fn used_directories(&self) -> Vec<String> {
+    fn used_directories(&self) -> Vec<TreePath> {
         let former = self.registry.former_directories_of(self.provider.association);
         let present = self.accounts().flat_map(|account| account.granted_directories());
-        present.chain(former.flat_map(|row| row.paths.clone())).collect()
+        let all = present.chain(former.flat_map(|row| row.paths.clone()));
+        all.map(|path| TreePath::from_walk(&path)).collect()
     }
 
     /// Returns the first name that no account uses for itself or its directory, and the rights for it.
@@ -172,8 +174,8 @@ impl<'a> People<'a> {
             .chain(numbered);
         let used = self.used_directories();
         let is_used = |path: &String| {
-            let mut rests = used.iter().filter_map(|other| other.strip_prefix(path.as_str()));
-            rests.any(|rest| rest.is_empty() || rest.starts_with('/'))
+            let path = TreePath::from_walk(path);
+            used.iter().any(|other| other.starts_with(&path))
         };
         for name in names.filter(|name| !taken.contains(name)) {
             match self
@@ -365,7 +367,11 @@ impl<'a> People<'a> {
     }
 
     /// Returns the command by which an account follows the present rules; `None` if it does already.
-    fn correction(&self, account: &Account, old: &ProviderIdentity) -> Option<RegistryCommand> {
+    fn correction(&self, id: u64) -> Option<RegistryCommand> {
+        let account = self.registry.account(self.provider.association, id)?;
+        let old = account.logins.identity.as_deref();
+        let old =
+            old.filter(|person| person.provider == self.provider.id && person.confirmed_at.is_some())?;
         let (root, settings) = (self.root(), self.settings);
         let Some(groups) = &old.groups else {
             return (!settings.may_grant(&root, account)).then(|| self.refusal(account));
@@ -396,6 +402,13 @@ impl<'a> People<'a> {
         } else {
             self.refusal(account)
         })
+    }
+
+    /// Returns the commands by which the accounts that own jobs would follow the rules.
+    pub(crate) fn corrections_of_owners(&self) -> Vec<RegistryCommand> {
+        let jobs = Job::all(&self.registry, self.provider.association);
+        let owners: BTreeSet<_> = jobs.filter_map(|job| account_of_creator(job.facts().2)).collect();
+        owners.into_iter().filter_map(|id| self.correction(id)).collect()
     }
 
     /// Moves the accounts of a provider's former issuer to its present one, and returns their number.
@@ -471,15 +484,9 @@ pub async fn apply_provider_rules(
         if stored.is_none_or(|stored| stored.revision != provider.revision) {
             return Err(Error::Conflict("the provider was changed meanwhile".to_owned()));
         }
-        let command = present
-            .registry
-            .account(listed.association, listed.id)
-            .and_then(|account| {
-                let person = account.logins.identity.as_deref()?;
-                (person.provider == provider.id && person.confirmed_at.is_some())
-                    .then(|| present.correction(account, person))?
-            });
-        let Some(command) = command else { continue };
+        let Some(command) = present.correction(listed.id) else {
+            continue;
+        };
         let submitted = registrar.submit(command).await;
         // Also after a conflict: the home node has made the same change, and may still be creating the folders.
         folders

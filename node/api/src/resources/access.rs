@@ -9,6 +9,7 @@ use filegrid_common::registry::{
     Author, FIRST_OPERATOR, ObjectId, Registry, RegistryCommand, Resource, ResourceChange, ResourceKind,
 };
 use filegrid_dav::limits::REQUEST_BODY_MAX_BYTES;
+use filegrid_files::Gate;
 use filegrid_flows::is_stopped_by_loss;
 use filegrid_http::exchange::Exchange;
 use filegrid_steps::StepRunner;
@@ -21,7 +22,7 @@ use super::json::{
 };
 use super::kind::{ResourceSettings, SettingsContext};
 use super::room::check_room;
-use crate::control::check_shared_uses;
+use crate::control::{check_shared_uses, is_empty};
 use crate::dependents::stays_with_association;
 use crate::jobs::Job;
 use crate::request::body;
@@ -37,6 +38,8 @@ pub(crate) struct ResourceAccess<'a> {
     name: &'a str,
     /// Runner of the node that serves an API user.
     pub(super) steps: Option<&'a StepRunner>,
+    /// Files of that node.
+    pub(super) gate: Option<&'a Gate>,
 }
 
 impl<'a> ResourceAccess<'a> {
@@ -47,6 +50,7 @@ impl<'a> ResourceAccess<'a> {
             principal: Some(user),
             name: &user.access_key,
             steps: None,
+            gate: None,
         }
     }
 
@@ -57,6 +61,7 @@ impl<'a> ResourceAccess<'a> {
             principal: None,
             name,
             steps: None,
+            gate: None,
         }
     }
 
@@ -65,15 +70,10 @@ impl<'a> ResourceAccess<'a> {
         self.principal.map_or(AssociationId::NIL, |user| user.association)
     }
 
+    /// Checks that the caller has the rights that a stored resource needs.
     fn require_for<S: ResourceSettings>(&self, resource: &Resource, settings: &S) -> Result<(), Error> {
         match self.principal {
-            Some(user) if S::IS_JOB => {
-                let job = Resource {
-                    settings: serde_json::to_string(settings).map_err(internal)?,
-                    ..resource.clone()
-                };
-                user.require_for(&(&job).into(), settings.scopes())?;
-            }
+            Some(user) if S::IS_JOB => user.require_for(&resource.into(), settings.scopes())?,
             _ => self.require(settings.scopes())?,
         }
         self.principal
@@ -85,15 +85,26 @@ impl<'a> ResourceAccess<'a> {
         let Some(user) = self.principal else {
             return Ok(());
         };
+        let registry = self.registrar.current();
         if resource.account.is_some() && self.is_creator(resource) {
             settings
                 .scopes()
                 .iter()
                 .try_for_each(|scope| user.require_somewhere(*scope))?;
+        } else if S::IS_JOB {
+            let new = Resource {
+                settings: serde_json::to_string(settings).map_err(internal)?,
+                ..resource.clone()
+            };
+            let old = registry.resource(resource.association, resource.id);
+            let old = old.map(|old| CreatedObject::from(&**old));
+            let is_empty = |path: &TreePath| self.gate.is_some_and(|gate| is_empty(gate, user, path));
+            user.require_for_new((old.as_ref(), &(&new).into()), settings.scopes(), &is_empty)?;
+            user.require_grantable(settings.granted_scopes())?;
         } else {
             self.require_for(resource, settings)?;
         }
-        settings.check_caller(&self.registrar.current(), user, resource)
+        settings.check_caller(&registry, user, resource)
     }
 
     fn require(&self, scopes: &[Scope]) -> Result<(), Error> {

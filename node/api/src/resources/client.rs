@@ -47,6 +47,7 @@ impl Api {
     pub(crate) fn resources<'a>(&'a self, principal: &'a Principal) -> ResourceAccess<'a> {
         let mut resources = ResourceAccess::of_user(&self.registrar, principal);
         resources.steps = Some(&self.engines.lifecycle.context.steps);
+        resources.gate = Some(&self.gate);
         resources
     }
 

@@ -103,7 +103,7 @@ impl Api {
             .transpose()?;
         let update = request.into_command(user.association, &user.access_key, guards.flatten());
         if is_preview(exchange) {
-            let stopped = stopped_by(&self.registrar, Some(&principal), user.association, &update)?;
+            let stopped = stopped_by(&self.registrar, Some(&principal), user.association, &[update])?;
             return self.json_of(exchange, &stopped).await;
         }
         self.registrar.submit_by(exchange.author(), update).await?;

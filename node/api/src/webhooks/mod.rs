@@ -29,6 +29,7 @@ use uuid::Uuid;
 use self::json::{
     NewWebhookJson, ReplayRequest, SecretJson, WebhookJson, WebhookRequest, WebhookWithStatus, missing_url,
 };
+use crate::control::is_empty;
 use crate::dependents::stays_with_association;
 use crate::jobs::Job;
 use crate::limits::{DELIVERIES_PAGE_COUNT, WEBHOOK_SECRET_OVERLAP_MS};
@@ -124,7 +125,7 @@ impl Api {
             secrets: vec![sealed],
         };
         check_patterns(&webhook)?;
-        require_rights(principal, &webhook)?;
+        self.require_rights_for_new(principal, None, &webhook)?;
         Ok((secret, webhook))
     }
 
@@ -174,7 +175,7 @@ impl Api {
         changed.types = change.types.clone().unwrap_or(changed.types);
         changed.paths = change.paths.clone().unwrap_or(changed.paths);
         changed.exclude = change.exclude.clone().unwrap_or(changed.exclude);
-        require_rights(principal, &changed)?;
+        self.require_rights_for_new(principal, Some(old), &changed)?;
         if !principal.is_creator(&old.created_by) {
             require_rights(principal, old)?;
         }
@@ -311,6 +312,21 @@ impl Api {
             .submit_by(exchange.author(), command)
             .await
             .map(drop)
+    }
+
+    /// Works like [`require_rights`] for a webhook that the caller creates or changes.
+    fn require_rights_for_new(
+        &self,
+        principal: &Principal,
+        old: Option<&Webhook>,
+        new: &Webhook,
+    ) -> Result<(), Error> {
+        let is_empty = |path: &TreePath| is_empty(&self.gate, principal, path);
+        principal.require_for_new(
+            (old.map(Into::into).as_ref(), &new.into()),
+            &needed_scopes(new),
+            &is_empty,
+        )
     }
 
     /// Creates a signing secret: the text for the receiver, and the encrypted form for the registry.

@@ -276,7 +276,6 @@ impl EventFilter {
                 .as_ref()
                 .is_none_or(|view| view.rights_below(path).has(Right::List))
                 && self.horizon.admits_all(path)
-                && !self.may_name_covered(activity.facts)
         };
         match activity.path {
             "" => ((self.root.is_empty() && lists_all("/")) || activity.kind == ActivityKind::HistoryGap)

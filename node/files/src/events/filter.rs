@@ -156,8 +156,6 @@ pub struct EventFilter {
     pub(super) view: Option<Arc<AccountView>>,
     /// Set for an account that may not read the history.
     pub(super) own_activities: Option<OwnActivities>,
-    /// Entries that folders of a webhook's owner cover, from the root.
-    covered: Vec<TreePath>,
 }
 
 impl EventFilter {
@@ -204,7 +202,6 @@ impl EventFilter {
             horizon: Horizon::default(),
             view: None,
             own_activities: None,
-            covered: Vec::new(),
         })
     }
 
@@ -240,25 +237,6 @@ impl EventFilter {
     /// Returns true if the consumer must learn neither name nor address of an actor.
     pub(super) fn hides_actor(&self, kind: &str, stored_name: &str) -> bool {
         is_hidden_actor(self.horizon.account.as_deref(), kind, stored_name)
-    }
-
-    /// Hides some entries with everything below them. Their paths begin at the root.
-    #[must_use]
-    pub fn without(self, covered: Vec<TreePath>) -> Self {
-        Self { covered, ..self }
-    }
-
-    fn is_covered(&self, path: &str) -> bool {
-        let mut covered = self.covered.iter();
-        covered.any(|entry| TreePath::from_walk(path).starts_with(entry))
-    }
-
-    /// Returns true if JSON may contain a path through a covered entry, from whichever root.
-    pub(super) fn may_name_covered(&self, json: &str) -> bool {
-        self.covered.iter().filter_map(TreePath::name).any(|name| {
-            let quoted = serde_json::Value::from(format!("/{name}")).to_string();
-            json.contains(quoted.trim_matches('"'))
-        })
     }
 
     /// Returns the bytes that the consumer's own patterns occupy.
@@ -452,7 +430,6 @@ impl EventFilter {
         }
         match path.strip_prefix(self.root.as_str())? {
             "/" => Some("".into()),
-            below if self.is_covered(below) => None,
             below => (below.is_empty() || below.starts_with('/')).then_some(below.into()),
         }
     }
@@ -471,9 +448,7 @@ impl EventFilter {
     pub(super) fn sees(&self, path: &str) -> bool {
         let path = path.strip_prefix('/').unwrap_or(path);
         let is_in = |patterns: &Arc<PathPatterns>| patterns.contains(path);
-        !self.is_covered(path)
-            && self.paths.as_ref().is_none_or(is_in)
-            && !self.exclude.as_ref().is_some_and(is_in)
+        self.paths.as_ref().is_none_or(is_in) && !self.exclude.as_ref().is_some_and(is_in)
     }
 
     fn below(&self, directory: &str) -> Visibility {
@@ -481,7 +456,7 @@ impl EventFilter {
         let excluded = self.exclude.as_ref().map(|patterns| patterns.matches(directory));
         let excluded = excluded.unwrap_or_default();
         let included = match &self.paths {
-            _ if excluded.all_below || self.is_covered(directory) => Visibility::Nothing,
+            _ if excluded.all_below => Visibility::Nothing,
             None => Visibility::Everything,
             Some(patterns) => match patterns.matches(directory) {
                 found if found.all_below => Visibility::Everything,
@@ -490,8 +465,7 @@ impl EventFilter {
                 _ => Visibility::Nothing,
             },
         };
-        let is_inner = |entry: &TreePath| entry.starts_with(&TreePath::from_walk(directory));
-        if (excluded.some_below || self.covered.iter().any(is_inner)) && included != Visibility::Nothing {
+        if excluded.some_below && included != Visibility::Nothing {
             Visibility::ByPath
         } else {
             included

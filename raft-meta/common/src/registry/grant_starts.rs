@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use filegrid_tree::TreePath;
 use serde::{Deserialize, Serialize};
 
+use super::view::below;
 use super::{AccountView, Right};
 use crate::limits::GRANT_STARTS_MAX_BYTES;
 
@@ -26,13 +27,8 @@ pub struct GrantStart {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GrantStarts(Box<[(String, GrantStart)]>);
 
-fn is_inside(path: &str, directory: &str) -> bool {
-    let rest = path.strip_prefix(directory.trim_end_matches('/'));
-    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-}
-
 fn start_at(parts: &[(String, GrantStart)], path: &str) -> GrantStart {
-    let found = parts.iter().rfind(|(top, _)| is_inside(path, top));
+    let found = parts.iter().rfind(|(top, _)| below(path, top).is_some());
     found.map(|(_, start)| *start).unwrap_or_default()
 }
 
@@ -46,7 +42,7 @@ impl GrantStarts {
     /// Returns the latest times at a path of the tree and below it.
     #[must_use]
     pub fn latest_within(&self, path: &str) -> GrantStart {
-        let inner = self.0.iter().filter(|(top, _)| is_inside(top, path));
+        let inner = self.0.iter().filter(|(top, _)| below(top, path).is_some());
         inner.fold(self.at(path), |latest, (_, start)| GrantStart {
             list_ms: latest.list_ms.max(start.list_ms),
             download_ms: latest.download_ms.max(start.download_ms),

@@ -34,8 +34,8 @@ pub struct AccountView {
 }
 
 /// Returns the rest of a path after a directory: empty, or with a slash in front.
-fn below<'p>(path: &'p str, directory: &TreePath) -> Option<&'p str> {
-    let rest = path.strip_prefix(directory.as_str().trim_end_matches('/'))?;
+pub(super) fn below<'p>(path: &'p str, directory: &str) -> Option<&'p str> {
+    let rest = path.strip_prefix(directory.trim_end_matches('/'))?;
     match rest {
         "/" => Some(""),
         _ => (rest.is_empty() || rest.starts_with('/')).then_some(rest),
@@ -149,7 +149,7 @@ impl AccountView {
     pub fn place_of(&self, path: &str) -> Option<&Place> {
         let mut borders = self.borders.iter();
         borders
-            .find(|(border, _)| below(path, border).is_some())?
+            .find(|(border, _)| below(path, border.as_str()).is_some())?
             .1
             .as_ref()
     }
@@ -172,7 +172,7 @@ impl AccountView {
     #[must_use]
     pub fn show<'p>(&self, path: &'p str) -> Option<Cow<'p, str>> {
         let place = self.place_of(path)?;
-        Some(match below(path, &place.path)? {
+        Some(match below(path, place.path.as_str())? {
             "" => Cow::Owned(place.name.to_string()),
             rest if place.name.is_root() => Cow::Borrowed(rest),
             rest => Cow::Owned([place.name.as_str(), rest].concat()),
@@ -279,6 +279,18 @@ impl AccountView {
         let mut excess: Vec<_> = excess.collect();
         excess.sort_by_key(|(path, _)| path.depth());
         excess
+    }
+
+    /// Returns a right that `other` or its jobs have beyond this view, with the path as `other` names it.
+    ///
+    /// Jobs keep their rights on covered entries, so covering a closed folder gives rights too.
+    #[must_use]
+    pub fn first_excess_of(&self, other: &Self) -> Option<(TreePath, Right)> {
+        let first = |own: &Self, other: &Self| {
+            let (path, right) = own.excess_of(other).first().copied()?;
+            Some((other.name_of(path).unwrap_or_default(), right))
+        };
+        first(self, other).or_else(|| first(&self.uncovered(|_| true), &other.uncovered(|_| true)))
     }
 }
 
