@@ -213,20 +213,22 @@ fn lists_and_bare_endings_cause_warnings() {
         ".exe",
         "*.[exe,bat]",
         "*.exe ",
+        "bat",
+        "*.{bat}",
     ];
     let mut account =
         json!({"accessRights": "RW", "chroot": "/a", "password": PASSWORD, "deniedNames": doubtful});
     let document = json!({"accounts": {"a": account}});
     let plan = ask(&server, 200, "PUT", "/configurations/main?dryRun=true", &document);
-    assert_eq!(count(&plan["created"][0]), Some(7));
+    assert_eq!(count(&plan["created"][0]), Some(9));
     account["username"] = json!("a");
     let created = ask(&server, 200, "POST", "/ftpaccounts/create", &account);
-    assert_eq!(count(&created), Some(7));
+    assert_eq!(count(&created), Some(9));
     assert_eq!(
         count(&ask(&server, 200, "PATCH", "/ftpaccounts", &created)),
-        Some(7)
+        Some(9)
     );
-    assert_eq!(count(&accounts(&server)[0]), Some(7));
+    assert_eq!(count(&accounts(&server)[0]), Some(9));
     let sound = json!({"Id": 1, "DeniedNames": ["*.{exe,bat}", ".DS_Store", "Report *.pdf", "*[,;]*"]});
     assert_eq!(
         ask(&server, 200, "PATCH", "/ftpaccounts", &sound),

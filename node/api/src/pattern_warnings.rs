@@ -14,7 +14,24 @@ const HIDDEN_NAMES: [&str; 6] = [".env", ".git", ".hg", ".idea", ".ssh", ".svn"]
 pub(crate) fn of_account(account: &Account) -> Vec<String> {
     let rules = &account.restrictions;
     let patterns = rules.allowed_names.iter().chain(&rules.denied_names);
-    patterns.map(String::as_str).filter_map(warning_about).collect()
+    patterns
+        .filter_map(|pattern| warning_about(pattern).or_else(|| warning_about_name(pattern)))
+        .collect()
+}
+
+/// Returns a warning that only applies to accounts, whose patterns never match directories.
+fn warning_about_name(pattern: &str) -> Option<String> {
+    let braced = pattern
+        .strip_prefix("*.{")
+        .and_then(|rest| rest.strip_suffix('}'));
+    let ending = braced.unwrap_or(pattern);
+    (is_ending(ending) && ending.to_lowercase() == ending).then(|| {
+        format!("the pattern {pattern:?} does not match the ending .{ending}; write *.{ending} for that")
+    })
+}
+
+fn is_ending(text: &str) -> bool {
+    (1..=ENDING_MAX_BYTES).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_alphanumeric())
 }
 
 /// Returns the warnings about the paths of a webhook.
@@ -56,11 +73,7 @@ fn warning_about(pattern: &str) -> Option<String> {
             "the pattern {pattern:?} matches only names with the same space at their start or end"
         ));
     }
-    let is_ending = pattern.strip_prefix('.').is_some_and(|ending| {
-        (1..=ENDING_MAX_BYTES).contains(&ending.len())
-            && ending.bytes().all(|byte| byte.is_ascii_alphanumeric())
-    });
-    if is_ending && !HIDDEN_NAMES.contains(&pattern) {
+    if pattern.strip_prefix('.').is_some_and(is_ending) && !HIDDEN_NAMES.contains(&pattern) {
         return Some(format!(
             "the pattern {pattern:?} matches only that exact name; write *{pattern} for all names with this ending"
         ));
