@@ -76,6 +76,56 @@ fn a_changed_rule_reaches_the_accounts_that_it_concerns_before_its_request_ends(
 }
 
 #[test]
+fn a_provider_lists_the_jobs_that_its_change_would_stop() {
+    let rule = |chroot: &str| json!({"group": "it", "accessRights": "RW", "chroot": chroot, "scopes": "flow.manage"});
+    let (server, provider) = with_rules(&json!([rule("/it"), staff()]));
+    let login = sign_on(&server, &provider, "1", NAME, "it");
+    let flow = r#"{"from":{"path":"/in"},"to":{"path":"/out"}}"#;
+    let flow = expect(201, in_page(&server, &login, "POST", "/flows", flow))["id"].take();
+    let route = format!("/providers/{provider}/dependents");
+    let ids = |method, route: &str, body: &Value| -> Vec<Value> {
+        let found = expect(200, server.ask(&server.token, method, route, body));
+        let items = found["items"].as_array().unwrap().iter();
+        items.map(|item| item["id"].clone()).collect()
+    };
+    for (change, stops) in [
+        (json!({"rules": [staff()]}), true),
+        (json!({"rules": [rule("/elsewhere")]}), true),
+        (json!({"enabled": false}), true),
+        (json!({"rules": [rule("/")]}), false),
+        (json!({"recheckDays": 3}), false),
+    ] {
+        assert_eq!(
+            ids("POST", &route, &change),
+            Vec::from_iter(stops.then(|| flow.clone())),
+            "{change}"
+        );
+    }
+    assert_eq!(ids("GET", &route, NONE), [flow]);
+    assert!(ids("POST", &format!("{route}/take-over"), &json!({})).is_empty());
+    assert!(ids("POST", &route, &json!({"enabled": false})).is_empty());
+}
+
+#[test]
+fn invitations_end_with_the_provider_of_their_issuer() {
+    let desk = json!({"group": "desk", "accessRights": "RW", "chroot": "/", "scopes": "ftpaccount.update"});
+    let (server, provider) = with_rules(&json!([desk]));
+    let login = sign_on(&server, &provider, "1", "bert", "desk");
+    let id = anna(&server, &json!({}));
+    let route = format!("/ftpaccounts/id/{id}/invitation");
+    let url = text(&expect(201, in_page(&server, &login, "POST", &route, "{}"))["url"]);
+    let link = json!({"token": url.split_once("#invitation=").unwrap().1});
+    for (status, change) in [
+        (200, json!({"recheckDays": 3})),
+        (410, json!({"enabled": false})),
+        (410, json!({"enabled": true})),
+    ] {
+        change_provider(&server, &provider, &change);
+        expect(status, server.ask("", "POST", "/apiaccess/password", &link));
+    }
+}
+
+#[test]
 fn namesakes_and_successors_get_directories_of_their_own() {
     let (server, provider) = with_rules(&json!([staff()]));
     sign_on(&server, &provider, "1", "info@acme.example", "staff");

@@ -48,6 +48,8 @@ const WITHOUT_FILES: &str = "
     POST /admin/associations/{key}/users/{access_key}/dependents/take-over
     GET POST /providers
     GET PATCH DELETE /providers/{id}
+    GET POST /providers/{id}/dependents
+    POST /providers/{id}/dependents/take-over
     POST /providers/{id}/test
     GET PATCH /me
     GET POST /me/passwords

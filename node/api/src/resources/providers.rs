@@ -10,13 +10,15 @@ use filegrid_http::exchange::Exchange;
 use filegrid_oidc::{ProviderConnection, ProviderCredentials, ProviderSettings};
 use serde_json::json;
 
+use super::access::update_command;
 use super::json::{Fields, ResourceRequest, parse_stored, settings_of, write_fields};
 use super::kind::{OperatorRole, ResourceSettings, SettingsContext};
 use crate::Api;
 use crate::accounts::CallerGuards;
 use crate::admin::Admin;
+use crate::dependents::{serve_for_provider, stopped_by};
 use crate::login::people::{People, apply_provider_rules};
-use crate::router::{Route, RouteRules};
+use crate::router::{GET, Route, RouteRules};
 
 impl ResourceSettings for ProviderSettings {
     type Credentials = ProviderCredentials;
@@ -31,6 +33,9 @@ impl ResourceSettings for ProviderSettings {
         vec![
             rules.user("POST", "/providers/{id}/test", test),
             rules.user("POST", "/providers/{id}/keep-accounts", keep_accounts),
+            rules.user(GET, "/providers/{id}/dependents", serve_dependents),
+            rules.user("POST", "/providers/{id}/dependents", preview_change),
+            rules.user("POST", "/providers/{id}/dependents/take-over", serve_dependents),
         ]
     }
 
@@ -149,6 +154,25 @@ async fn keep_accounts(api: &Api, exchange: &mut Exchange, principal: Rc<Princip
         .keep_accounts(exchange.author())
         .await?;
     api.json_of(exchange, &json!({ "accounts": count })).await
+}
+
+async fn serve_dependents(api: &Api, exchange: &mut Exchange, principal: Rc<Principal>) -> Result<(), Error> {
+    let provider = api
+        .resources(&principal)
+        .find_changeable::<ProviderSettings>(exchange.parameter(0))?;
+    let dependents = serve_for_provider(&api.registrar, exchange, &principal, &provider).await?;
+    api.json_of(exchange, &dependents).await
+}
+
+/// Lists the jobs that a `PATCH` with the same body would stop.
+async fn preview_change(api: &Api, exchange: &mut Exchange, principal: Rc<Principal>) -> Result<(), Error> {
+    let resources = api.resources(&principal);
+    let request = resources.read_request::<ProviderSettings>(exchange).await?;
+    let (old, new) = resources.prepare_update::<ProviderSettings>(exchange.parameter(0), request)?;
+    let mut commands = People::new(&api.registrar, &new, &settings_of(&new)?).corrections_of_owners();
+    commands.push(update_command(&old, new));
+    let stopped = stopped_by(&api.registrar, Some(&principal), old.association, &commands)?;
+    api.json_of(exchange, &stopped).await
 }
 
 async fn test_for_operator(admin: &Admin, exchange: &mut Exchange) -> Result<(), Error> {

@@ -57,6 +57,8 @@ const ownSite = (/** @type {Resource} */ { name }) => siteAt(name);
 /** Operators have no details, and the API cannot change one. */
 const operatorsSite = () => siteAt("operators", { href: undefined, allows: (verb) => verb !== "update" });
 const operators = { ...placeOf(OPERATORS, operatorsSite, "key"), one: undefined };
+/** People who log in to the console own no jobs. */
+const providers = placeOf({ ...PROVIDERS, hasDependents: false }, ownSite);
 
 /** @type {Place[]} */
 export const PLACES = [
@@ -75,7 +77,7 @@ export const PLACES = [
     "automationGroup",
     AUTOMATION.map((resource) => placeOf(resource, overviewSite)),
   ),
-  ...group("serverGroup", [placeOf(TARGETS, ownSite), operators, placeOf(PROVIDERS, ownSite)]),
+  ...group("serverGroup", [placeOf(TARGETS, ownSite), operators, providers]),
 ];
 
 /**

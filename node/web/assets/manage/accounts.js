@@ -105,7 +105,7 @@ const say = wordsOf("accounts", {
   ],
   optionsFold: ["Sharing and bin", "Teilen und Papierkorb"],
   noSharing: ["May not share files by link", "Darf keine Dateien per Link teilen"],
-  noSharingHint: ["The account's existing links end.", "Die bestehenden Links des Kontos enden."],
+  noSharingHint: ["Its existing links are suspended.", "Seine bestehenden Links werden ausgesetzt."],
   noPurging: ["May not remove files from the bin", "Darf nichts aus dem Papierkorb entfernen"],
   clientsFold: ["Devices and old programs", "Geräte und alte Programme"],
   createParents: ["Create missing folders for uploads", "Fehlende Ordner beim Hochladen anlegen"],

@@ -1,4 +1,4 @@
-// Question before an account or API key is changed, disabled or deleted: what would stop, and who takes it over.
+// Question before an account, API key or provider is changed, disabled or deleted: what would stop, and who takes it over.
 
 import { call } from "/web/api.js";
 import { footer, showDialog } from "/web/dialogs.js";

@@ -109,6 +109,7 @@ function ruleText({ group, role, accessRights, chroot, folders = [], scopes }) {
 export const PROVIDERS = {
   name: "providers",
   say,
+  hasDependents: true,
   nameOf: ({ name }) => name,
   noteOf: ({ issuer }) => issuer,
   stateOf: ({ redirectUri }) =>

@@ -57,7 +57,7 @@
  * @property {(item: Item, at: Collection) => string} nameOf
  * @property {(item: Item, at: Collection) => any} [noteOf] Returns the line below the name.
  * @property {(item: Item) => State | undefined} [stateOf] Returns the state of an enabled item, if not "active".
- * @property {boolean} [hasDependents] Its items are users, whose jobs stop with them.
+ * @property {boolean} [hasDependents] Its items are users or providers, whose jobs stop with them.
  * @property {boolean} [staysInList] The details of a new item do not open, although it has `sections`.
  * @property {boolean} [hasNoState] Its items are never disabled, and never fail.
  * @property {(item: Item) => boolean} [isFixed] Returns true if the user cannot change an item.

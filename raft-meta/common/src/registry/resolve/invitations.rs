@@ -1,11 +1,12 @@
 //! Rules that end an invitation with its issuer.
 
 use filegrid_tree::{AssociationId, TreePath};
+use uuid::Uuid;
 
 use super::{Outcome, ResolvedCommand};
 use crate::registry::{
-    Account, AccountView, IssuerId, LoginChange, Registry, RegistryCommand, RegistryError, Rights, Row,
-    RowChange, RowKey, Scope, Scopes,
+    Account, AccountView, FIRST_OPERATOR, IssuerId, LoginChange, Registry, RegistryCommand, RegistryError,
+    ResourceKind, Rights, Row, RowChange, RowKey, Scope, Scopes,
 };
 
 /// Rights of an account or API user that may issue invitations.
@@ -68,7 +69,10 @@ impl Registry {
     ) -> Result<ResolvedCommand, RegistryError> {
         self.check_issuers(command)?;
         let key = command.object(Outcome::Done);
-        let accounts = key.and_then(|key| self.ended_invitations(&key, &resolved.rows));
+        let accounts = key.and_then(|key| match key {
+            RowKey::Resource(association, id) => self.ended_with_provider((association, id), &resolved.rows),
+            key => self.ended_invitations(&key, &resolved.rows),
+        });
         let rows = accounts.into_iter().flatten().map(Row::Account);
         resolved.rows.extend(rows.map(RowChange::Put));
         Ok(resolved)
@@ -92,6 +96,44 @@ impl Registry {
             }
         }
         Ok(())
+    }
+
+    /// Returns the accounts that lose their invitations because a command disables or deletes a provider.
+    fn ended_with_provider(
+        &self,
+        (association, id): (AssociationId, Uuid),
+        rows: &[RowChange],
+    ) -> Option<Vec<Account>> {
+        self.resource(association, id)
+            .filter(|old| old.kind == ResourceKind::Provider && old.enabled)?;
+        rows.iter().find(|change| match change {
+            RowChange::Put(Row::Resource(new)) => new.id == id && !new.enabled,
+            RowChange::Put(_) => false,
+            RowChange::Remove(removed) => *removed == RowKey::Resource(association, id),
+        })?;
+        let is_person = |account: &Account, issuer: &IssuerId| match issuer {
+            IssuerId::Account(issuer) => self
+                .account(account.association, *issuer)
+                .and_then(|issuer| issuer.logins.identity.as_ref())
+                .is_some_and(|person| person.provider == id),
+            // No row says through which provider an operator has logged in.
+            IssuerId::Operator(name) => {
+                association.is_nil()
+                    && name != FIRST_OPERATOR
+                    && self.object_row(&RowKey::NamedOperator(name.clone())).is_none()
+            }
+            IssuerId::User(_) => false,
+        };
+        let tenants = self
+            .associations()
+            .filter(|tenant| association.is_nil() || tenant.association().key == association);
+        let changed = tenants
+            .flat_map(|tenant| tenant.accounts())
+            .filter_map(|account| {
+                let issuer = &account.logins.invitation.as_ref()?.issuer.as_ref()?.id;
+                is_person(account, issuer).then(|| limited_to(account, issuer, None))?
+            });
+        Some(changed.collect())
     }
 
     /// Returns the accounts that change with the object `key`; `None` if no issuer loses a right.
