@@ -166,6 +166,26 @@ fn a_shared_folder_stops_no_job_whose_directory_contains_its_name() {
 }
 
 #[test]
+fn a_shared_folder_opens_no_closed_folder_below_its_name_to_jobs() {
+    let server = Server::start();
+    let id = anna(&server, &json!({"scopes": "flow.manage"}));
+    let created = expect(
+        201,
+        server.ask(
+            &token(&server, PASSWORD),
+            "POST",
+            "/flows",
+            &flow("/sales", "/out"),
+        ),
+    );
+    set_folders(&server, &server.token, &id, &[closed("sales/hr"), sales()]);
+    let route = format!("/flows/{}", text(&created["id"]));
+    poll(|| {
+        expect(200, server.ask(&server.token, "GET", &route, NONE))["status"]["stoppedReason"].is_string()
+    });
+}
+
+#[test]
 fn a_manager_cannot_replace_its_closed_folder_by_a_shared_one() {
     let server = Server::start();
     let id = anna(

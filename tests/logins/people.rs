@@ -102,6 +102,10 @@ fn a_provider_lists_the_jobs_that_its_change_would_stop() {
         );
     }
     assert_eq!(ids("GET", &route, NONE), [flow]);
+    change_provider(&server, &provider, &json!({"enabled": false}));
+    let jobs = server.ask(&server.token, "GET", "/jobs", NONE).text();
+    assert!(jobs.contains("waits for a login through its provider"), "{jobs}");
+    change_provider(&server, &provider, &json!({"enabled": true}));
     assert!(ids("POST", &format!("{route}/take-over"), &json!({})).is_empty());
     assert!(ids("POST", &route, &json!({"enabled": false})).is_empty());
 }

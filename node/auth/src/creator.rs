@@ -222,14 +222,21 @@ fn find_missing(
     let creator = match account_of_creator(created_by) {
         None => registry.user(association, created_by).map(|user| {
             let has_expired = !user.is_active(clock::now_ms());
-            (user.enabled, has_expired, user.scopes, &user.root)
+            (
+                user.enabled,
+                has_expired.then_some("has expired"),
+                user.scopes,
+                &user.root,
+            )
         }),
         // A job does not stop while its creator is on holiday, and so is not confirmed by a provider.
         Some(id) => registry.account(association, id).map(|account| {
             let scopes = account.token_scopes().or(account.logins.scopes);
+            let has_expired = account.restrictions.has_expired(clock::now_ms());
+            let refused = has_left(registry, account).then_some("waits for a login through its provider");
             (
                 account.enabled,
-                has_left(registry, account) || account.restrictions.has_expired(clock::now_ms()),
+                has_expired.then_some("has expired").or(refused),
                 scopes,
                 &account.chroot,
             )
@@ -238,7 +245,7 @@ fn find_missing(
     Some(match creator {
         None => "does not exist any more".to_owned(),
         Some((false, ..)) => "is disabled".to_owned(),
-        Some((_, true, ..)) => "has expired".to_owned(),
+        Some((_, Some(end), ..)) => end.to_owned(),
         Some((_, _, granted, own_root)) => match scopes.iter().find(|scope| !granted.has(**scope)) {
             Some(scope) => format!("has no scope {}", scope.name()),
             None if !is_inside(root, own_root) => "may not see its directory any more".to_owned(),

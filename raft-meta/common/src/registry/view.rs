@@ -31,6 +31,8 @@ pub struct AccountView {
     borders: Vec<(TreePath, Option<Place>)>,
     /// Name and path of the folders and their parents, which always appear. Sorted by name.
     standing: Vec<(TreePath, TreePath)>,
+    /// Folders without a path inside a shared folder, each at the covered path that it would restrict otherwise.
+    displaced: Vec<Place>,
 }
 
 /// Returns the rest of a path after a directory: empty, or with a slash in front.
@@ -63,6 +65,7 @@ impl AccountView {
             root,
             folders: Vec::new(),
             standing: Vec::new(),
+            displaced: Vec::new(),
         }
     }
 
@@ -84,6 +87,11 @@ impl AccountView {
                 return Err(format!("two folders have the name {name}"));
             }
             let own_path = above.path_of(&name);
+            let plain_path = view.root.path_of(&name);
+            if path.is_none() && own_path != plain_path {
+                let (name, path) = (name.clone(), plain_path);
+                view.displaced.push(Place { name, path, rights });
+            }
             let path = path.unwrap_or_else(|| own_path.clone());
             if let Some(other) = view.places().find(|other| other.path == path) {
                 return Err(format!("{name} and {} would show the same directory", other.name));
@@ -222,12 +230,28 @@ impl AccountView {
 
     /// Returns the view in which the chosen covered entries have the rights of their directory.
     ///
-    /// The result serves only to compare rights: its translation of paths is not one to one.
+    /// A folder without a path still restricts its name in such an entry. The result serves only to compare rights:
+    /// its translation of paths is not one to one.
     #[must_use]
     pub fn uncovered(&self, is_chosen: impl Fn(&TreePath) -> bool) -> Self {
         let mut view = self.clone();
         view.borders
             .retain(|(path, place)| place.is_some() || !is_chosen(path));
+        for folder in &self.displaced {
+            let path = folder.path.as_str();
+            // A directory that another folder shows has the rights of that folder.
+            if self.place_of(path).is_none() && view.place_of(path).is_some() {
+                let rights = folder.rights.and(view.rights_at(path));
+                view.borders.push((
+                    folder.path.clone(),
+                    Some(Place {
+                        rights,
+                        ..folder.clone()
+                    }),
+                ));
+                view.borders.sort_by_key(|(path, _)| Reverse(path.depth()));
+            }
+        }
         view
     }
 
