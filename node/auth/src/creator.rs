@@ -74,7 +74,7 @@ impl CreatedObject<'_> {
         )
     }
 
-    /// Returns false if the creator's folders deny a right at or below a path that the settings do not specify.
+    /// Returns false if the creator's folders deny a right at or below a path that the settings leave open.
     #[must_use]
     pub fn may_use(&self, registry: &Registry, path: &str, right: Right) -> bool {
         let account =

@@ -55,7 +55,7 @@ impl SourceDirectory {
         Ok(rows::read(view, &flow.row(Consumer::Flow, &[DIRECTORY_ROW]))?.unwrap_or_default())
     }
 
-    /// Returns the path to which the missing source directory was moved, if the flow's owner may list it there.
+    /// Returns the path to which the missing source directory was moved, if the owner may list it there.
     fn moved_to(
         &self,
         (view, registry): (&dyn View, &Registry),

@@ -31,7 +31,7 @@ pub struct AccountView {
     borders: Vec<(TreePath, Option<Place>)>,
     /// Name and path of the folders and their parents, which always appear. Sorted by name.
     standing: Vec<(TreePath, TreePath)>,
-    /// Folders without a path inside a shared folder, each at the covered path that it would restrict otherwise.
+    /// Folders without a path inside a shared folder, each at the covered path that it would restrict.
     displaced: Vec<Place>,
 }
 
