@@ -238,9 +238,25 @@ pub(crate) async fn accept(token: &Token) -> Result<(Welcome, IpAddr), String> {
         stream.write_all(&GroupPreface::Invitation.write()).await?;
         let (reader, _writer) = security.connect_to(&host(), stream).await?;
         reader.take(INVITATION_MAX_BYTES).read_to_end(&mut json).await?;
-        Ok::<_, io::Error>((serde_json::from_slice(&json)?, own))
+        Ok::<_, io::Error>((json, own))
     };
-    timeout(patience, fetch).await.map_err(io::Error::from).flatten().map_err(|_| {
-        format!("{address} refuses the token: it is wrong, used or expired; run `filegrid invite` there for a new one")
-    })
+    let again = "run `filegrid invite` there for a new one";
+    let (json, own) = match timeout(patience, fetch).await {
+        Ok(Ok(fetched)) => fetched,
+        Ok(Err(_)) => {
+            return Err(format!(
+                "{address} refuses the token: it is wrong, used or expired; {again}"
+            ));
+        }
+        Err(_) => {
+            return Err(format!(
+                "cannot join: {address} has accepted the connection, but has not replied within {INVITATION_TIMEOUT_S} \
+                 seconds; check that its node runs and is not overloaded, and repeat this command"
+            ));
+        }
+    };
+    let welcome = serde_json::from_slice(&json).map_err(|error| {
+        format!("cannot read the invitation of {address}: {error}; the token is used up, so {again}")
+    })?;
+    Ok((welcome, own))
 }
