@@ -6,6 +6,7 @@
 mod groups;
 
 use std::fs::File;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use filegrid_base::runtime_thread::RuntimeThread;
 use filegrid_base::trusted_clock::ClockWatch;
 use filegrid_cluster::metadata::MetadataConfig;
 use filegrid_replication::has_other_replicas;
+use filegrid_store::NodeState;
 use tokio::sync::mpsc::unbounded_channel;
 
 use self::groups::Nodes;
@@ -62,9 +64,7 @@ impl Host {
         locks.extend(lock);
         let ((replication, connections), (invitation, invited)) = (unbounded_channel(), unbounded_channel());
         let invitations = id.map(|_| invitation::start(&config.data, invited)).transpose()?;
-        let copies = config
-            .is_passive
-            .then(|| filegrid_replication::prepare_copies(&config.data));
+        let copies = config.is_passive.then(|| open_copies(&config.data));
         let (doors, others) = (
             Arc::new(Doors::default()),
             OtherServices {
@@ -206,6 +206,25 @@ impl Host {
     pub fn is_repaired_by_start(&self) -> bool {
         self.nodes.any(Node::is_repaired_by_start)
     }
+}
+
+/// Prepares the replicas of a backup for a passive start, and logs how old each one is.
+fn open_copies(data: &Path) -> Vec<(u64, PathBuf)> {
+    let copies = filegrid_replication::prepare_copies(data);
+    let state = std::fs::read(data.join("state"))
+        .ok()
+        .and_then(|text| NodeState::decode(&text));
+    for replica in state
+        .iter()
+        .flat_map(|state| filegrid_replication::stored_replicas(data, &[], state.node))
+    {
+        if replica.was_in_sync {
+            tracing::info!("{replica}");
+        } else {
+            tracing::warn!("{replica}; its files were outdated when the backup was made");
+        }
+    }
+    copies
 }
 
 /// Returns the ID of a node that can have replicas, and makes it that of a new `DATA`.

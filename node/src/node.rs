@@ -362,14 +362,16 @@ fn open_store(context: &NodeContext, sequences: &[(u8, u64)]) -> Result<(), Stri
 
 /// Waits until a primary whose logs end at `sequences` may serve, unless it has lost changes.
 fn open_term(term: &Term, context: &NodeContext, sequences: &[(u8, u64)]) -> Result<ServedStart, String> {
+    let by_log: Vec<_> = BTreeMap::from_iter(sequences.iter().copied())
+        .into_values()
+        .collect();
     for (log, sequence) in sequences.iter().filter(|_| term.is_claimed) {
         let granted = futures::executor::block_on(context.cluster.wait_until_admitted(*log));
         if granted.is_some_and(|granted| granted.applied > *sequence) {
-            term.note_loss()?;
+            term.note_loss(by_log.clone())?;
         }
     }
-    let by_log = BTreeMap::from_iter(sequences.iter().copied());
-    futures::executor::block_on(term.open(by_log.into_values().collect()))
+    futures::executor::block_on(term.open(by_log))
 }
 
 /// Makes the addresses known to other nodes and to local programs.

@@ -111,6 +111,46 @@ groups:
           description: Choose one of the two replicas. Its log names the group.
           runbook_url: file:///usr/share/doc/filegrid/docs/guides/back-up-and-restore.md#when-replicas-have-parted
 
+      - alert: FilegridDiskFailing
+        expr: filegrid_replica_disks_failing > 0
+        for: 15s
+        labels:
+          severity: critical
+        annotations:
+          summary: "The disk of {{ $labels.instance }} has stalled, or its operations keep failing"
+          description: Check the disk and its filesystem. The log has the error.
+          runbook_url: file:///usr/share/doc/filegrid/docs/guides/keep-copies.md#a-disk-that-hangs-or-fails
+
+      - alert: FilegridFilesMissing
+        expr: filegrid_replicas_missing_files > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} lacks large files that no backup replica has supplied"
+          description: Start the nodes with other replicas. Otherwise upload these files again, or delete them for good.
+          runbook_url: file:///usr/share/doc/filegrid/docs/guides/keep-copies.md#files-that-a-replica-has-lost
+
+      - alert: FilegridMemberDisk
+        expr: filegrid_raft_disk_fault > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The disk of the member {{ $labels.instance }} completes no write, or is nearly full"
+          description: Check that disk, and free space on it.
+          runbook_url: file:///usr/share/doc/filegrid/docs/operations/monitoring.md#alarms
+
+      - alert: FilegridRegistryRolledBack
+        expr: filegrid_registry_rolled_back > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Accounts and settings have gone back in time, so flows and removals wait on {{ $labels.instance }}"
+          description: Check retention rules, flows and mirrors, then run filegridctl confirm-registry.
+          runbook_url: file:///usr/share/doc/filegrid/docs/guides/back-up-and-restore.md#confirm-the-restored-settings
+
       - alert: FilegridClockDoubted
         expr: filegrid_clock_doubted > 0
         for: 15m

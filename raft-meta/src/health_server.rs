@@ -283,6 +283,11 @@ impl Collector for Seen {
                 u64::from(status.leader.is_some()),
             ),
             (
+                "raft_disk_fault",
+                "1 while the disk of this member completes no write, or is nearly full",
+                u64::from(status.disk_fault.is_some()),
+            ),
+            (
                 "raft_term",
                 "Raft term, which rises with each election",
                 status.term,

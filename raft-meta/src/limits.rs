@@ -150,6 +150,19 @@ pub(crate) const PROBE_TIMEOUT_S: u64 = 5;
 /// Time for each reply of a member during a survey. Two of them must fit into a health check.
 pub(crate) const SURVEY_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// Time without a completed write after which a member reports its disk.
+///
+/// A healthy disk can stall for seconds.
+pub(crate) const DISK_STALL_MAX: Duration = Duration::from_secs(8);
+
+/// Free space below which a member reports its disk.
+///
+/// It needs room for segments and for the compaction of its rows.
+pub(crate) const DISK_FREE_MIN_BYTES: u64 = 256 << 20;
+
+/// Interval at which a member measures that space.
+pub(crate) const DISK_SPACE_INTERVAL: Duration = Duration::from_secs(5);
+
 /// Entries that a member may lack and still count for the majority. It applies so many within a second.
 pub(crate) const MEMBER_LAG_MAX_COUNT: u64 = 1000;
 

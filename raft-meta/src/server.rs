@@ -172,6 +172,8 @@ impl<S: Service> MemberServer<S> {
             server.listener.spawn(tasks::boxed(
                 member.remember_members(list, config.cluster.clone()),
             ));
+            let watch = server.member.clone().watch_space(config.data.clone());
+            server.listener.spawn(tasks::boxed(watch));
             let application = Arc::clone(&server.service);
             let service = MemberService::new(server.member.clone(), application);
             let (id, cluster) = (config.id, config.cluster.clone());

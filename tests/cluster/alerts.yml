@@ -21,6 +21,10 @@ tests:
       - {series: 'filegrid_disk_free_bytes{instance="b"}', values: 1e12x1320 5e11x180}
       - {series: 'filegrid_replica_settings_differ{instance="a"}', values: 0x1500}
       - {series: 'filegrid_replicas_newer{instance="a"}', values: 0x1500}
+      - {series: 'filegrid_replica_disks_failing{instance="a"}', values: 0x1500}
+      - {series: 'filegrid_replicas_missing_files{instance="a"}', values: 0x1500}
+      - {series: 'filegrid_registry_rolled_back{instance="a"}', values: 0x1500}
+      - {series: 'filegrid_raft_disk_fault{instance="m"}', values: 0x1500}
       - {series: 'filegrid_clock_doubted{instance="a"}', values: 0x1500}
       - {series: 'filegrid_replica_conflicts_total{instance="a"}', values: 1x1500}
       - {series: 'filegrid_blobs_repaired_total{instance="a"}', values: 1x1500}
@@ -65,6 +69,10 @@ tests:
       - {series: 'filegrid_group_shares_zone{instance="a",group="g"}', values: 1x200}
       - {series: 'filegrid_replica_settings_differ{instance="a"}', values: 1x200}
       - {series: 'filegrid_replicas_newer{instance="a"}', values: 1x200}
+      - {series: 'filegrid_replica_disks_failing{instance="a"}', values: 1x200}
+      - {series: 'filegrid_replicas_missing_files{instance="a"}', values: 1x200}
+      - {series: 'filegrid_registry_rolled_back{instance="a"}', values: 1x200}
+      - {series: 'filegrid_raft_disk_fault{instance="m"}', values: 1x200}
       - {series: 'filegrid_clock_doubted{instance="a"}', values: 1x200}
       - {series: 'filegrid_replica_conflicts_total{instance="a"}', values: 0x190 1x10}
       - {series: 'filegrid_blobs_repaired_total{instance="a"}', values: 0x200}
@@ -104,17 +112,20 @@ tests:
           - {labels: '{alertname="FilegridCopiesMissing"}', value: 1}
           - {labels: '{alertname="FilegridCopiesReduced"}', value: 1}
           - {labels: '{alertname="FilegridCopiesShareZone"}', value: 1}
+          - {labels: '{alertname="FilegridDiskFailing"}', value: 1}
           - {labels: '{alertname="FilegridDiskFillsUp"}', value: 1}
           - {labels: '{alertname="FilegridDiskLow"}', value: 1}
           - {labels: '{alertname="FilegridDown"}', value: 1}
           - {labels: '{alertname="FilegridEntriesLost"}', value: 1}
           - {labels: '{alertname="FilegridFilesDamaged"}', value: 1}
+          - {labels: '{alertname="FilegridFilesMissing"}', value: 1}
           - {labels: '{alertname="FilegridFlowJobsBlocked"}', value: 1}
           - {labels: '{alertname="FilegridFlowStuck"}', value: 1}
           - {labels: '{alertname="FilegridHistoryDropped"}', value: 1}
           - {labels: '{alertname="FilegridJobsStopped"}', value: 1}
           - {labels: '{alertname="FilegridJobsStuck"}', value: 1}
           - {labels: '{alertname="FilegridLoginsBlocked"}', value: 1}
+          - {labels: '{alertname="FilegridMemberDisk"}', value: 1}
           - {labels: '{alertname="FilegridMirrorBacklog"}', value: 1}
           - {labels: '{alertname="FilegridMirrorConflicts"}', value: 1}
           - {labels: '{alertname="FilegridMirrorDeletesHeld"}', value: 1}
@@ -122,6 +133,7 @@ tests:
           - {labels: '{alertname="FilegridNoPrimary"}', value: 1}
           - {labels: '{alertname="FilegridNotReady"}', value: 1}
           - {labels: '{alertname="FilegridObjectsDamaged"}', value: 1}
+          - {labels: '{alertname="FilegridRegistryRolledBack"}', value: 1}
           - {labels: '{alertname="FilegridReplicaDamaged"}', value: 1}
           - {labels: '{alertname="FilegridReplicaNewer"}', value: 1}
           - {labels: '{alertname="FilegridRestarts"}', value: 1}

@@ -31,6 +31,7 @@ fn nodes_tell_a_restored_cluster_what_it_lacks() {
     for server in [&mut first, &mut second] {
         server.allow_log("metadata cluster unreachable");
         server.allow_log("metadata cluster was restored");
+        server.expect_log("the registry has gone back in time");
     }
     let operator = member.operator();
     let home = event_of(&first.upload(&[("f", "before", b"1")], None)).node;
@@ -136,6 +137,7 @@ fn an_association_that_was_made_behind_the_backup_comes_back_with_its_files() {
         server.allow_log(said);
     }
     server.expect_log("the metadata cluster had other rows than this node");
+    server.expect_log("the registry has gone back in time");
     let node = event_of(&server.upload(&[("f", "before", b"1")], None)).node;
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("backup");

@@ -111,6 +111,7 @@ const WITHOUT_FILES: &str = "
     GET /admin/nodes/{id}/may-stop
     GET /admin/lost
     POST /admin/clock/confirm
+    POST /admin/registry/confirm
     GET /admin/cluster-version
     POST /admin/cluster-version/raise
     GET /admin/secrets-keys

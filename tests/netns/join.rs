@@ -203,6 +203,14 @@ fn a_token_works_once_and_until_it_expires() {
 
     let wrong = format!("10.0.0.1:8092/{}", "0".repeat(64));
     assert_refused(&site, 1, &["init", "--join", &wrong], "wrong, used or expired");
+    site.machines[0].signal(Program::Node, Signal::STOP);
+    assert_refused(
+        &site,
+        1,
+        &["init", "--join", &wrong],
+        "has not replied within 10 seconds",
+    );
+    site.machines[0].signal(Program::Node, Signal::CONT);
     site.join(1, &first, true);
     assert_refused(&site, 2, &["init", "--join", &first], "wrong, used or expired");
 
@@ -239,6 +247,13 @@ fn the_second_of_two_machines_continues_with_the_help_of_an_operator() {
     assert_refused(&site, 1, &rescue, "still replies at 10.0.0.1:8092");
     site.machines[0].switch_off();
     assert_refused(&site, 1, &["rescue"], "--accept-loss");
+    let told = String::from_utf8(site.machines[1].filegrid(&["rescue"]).stdout).unwrap();
+    let group = site.machines[0].id();
+    assert!(
+        told.lines()
+            .any(|line| line.contains(&group) && line.contains("no changes after 20")),
+        "{told}"
+    );
 
     // The command is interrupted before its last write, and the first start after it is interrupted too.
     let second = &mut site.machines[1];

@@ -12,7 +12,7 @@ use crate::netns::net::HUB;
 use crate::netns::site::{Program, Site, curl, token_of};
 
 /// Runs `filegridctl` on a machine, with only the configuration that `filegrid init` has written.
-fn ctl(site: &Site, index: usize, arguments: &[&str]) -> Option<Value> {
+pub(super) fn ctl(site: &Site, index: usize, arguments: &[&str]) -> Option<Value> {
     let machine = &site.machines[index];
     let mut command = Command::new(built_programs::directory().join("filegridctl"));
     command.current_dir(&machine.home);

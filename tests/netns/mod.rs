@@ -18,5 +18,7 @@ mod load;
 mod machines;
 mod member;
 mod net;
+mod sick_disks;
 pub(crate) mod site;
+mod sites;
 mod year;

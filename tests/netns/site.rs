@@ -395,6 +395,16 @@ impl Volume {
         }
     }
 
+    /// Takes all free space but some bytes.
+    pub(crate) fn leave_free(&self, bytes: u64) {
+        let (file, disk) = (
+            File::create(self.0.join("filling")).unwrap(),
+            rustix::fs::statvfs(&self.0).unwrap(),
+        );
+        let length = disk.f_bavail * disk.f_frsize - bytes;
+        rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, length).unwrap();
+    }
+
     pub(crate) fn clear(&self) {
         std::fs::remove_file(self.0.join("filling")).unwrap();
         // The next fault may drop what is not synced.

@@ -37,6 +37,7 @@ SYSTEM = {
     "gpg": "gnupg",
     "ip": "iproute2",
     "btrfs": "btrfs-progs",
+    "chattr": "e2fsprogs",
     "fsfreeze": "util-linux",
     "mkfs.btrfs": "btrfs-progs",
     "mkfs.ext4": "e2fsprogs",

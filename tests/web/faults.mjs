@@ -22,17 +22,25 @@ export async function soon(page, shown) {
   await shown.first().waitFor({ timeout }).finally(() => clearInterval(timer));
 }
 
-/** Checks faults, each `{name, cause, repair, texts}`. One entry of each page must have all the texts. */
+/**
+ * Checks faults, each `{name, cause, repair, texts, once}`. One entry of each page must have all the texts, and exactly
+ * one must have `once`.
+ */
 export async function checkFaults(pages, faults) {
   const areGreen = async () => {
     for (const page of Object.values(pages)) await soon(page, page.getByText("Nothing needs your attention."));
   };
   await areGreen();
-  for (const { name, cause, repair, texts } of faults) {
+  for (const { name, cause, repair, texts, once } of faults) {
     const broken = await cause();
     for (const [place, page] of Object.entries(pages)) {
       await soon(page, texts.reduce((rows, hasText) => rows.filter({ hasText }), page.locator(".troubles li")));
       await page.getByText("Nothing needs your attention.").waitFor({ state: "detached" });
+      if (once) {
+        const entries = page.locator(".troubles li").filter({ hasText: once });
+        await soon(page, entries);
+        if ((await entries.count()) !== 1) throw new Error(`${place} repeats "${once}"`);
+      }
       await checkState(page, `${place} with ${name}`);
     }
     await repair(broken);

@@ -36,7 +36,12 @@ await withBrowser(async (browser) => {
   await isSafe();
   await checkFaults(pages, [
     { name: "a silent member", ...frozen(/member-3 /), texts: [/member 3/i, "Start that member"] },
-    { name: "a silent node", ...frozen(secondNode), texts: ["Start the node or repair its network"] },
+    {
+      name: "a silent node",
+      ...frozen(secondNode),
+      texts: ["Start the node or repair its network"],
+      once: "fewer copies than it should",
+    },
     { name: "no majority", ...frozen(/member-[23] /), texts: ["leader", "Start the members"] },
   ]);
   await isSafe();

@@ -114,6 +114,10 @@ enum Topic {
     ///
     /// The node then removes all that is old enough by that clock, so check the date first.
     ConfirmClock,
+    /// Accept the accounts and settings of a restored cluster.
+    ///
+    /// Flows, retention rules and other removals then continue, so check them first.
+    ConfirmRegistry,
     /// Manage associations: customers with files, API users and FTP accounts of their own.
     #[command(subcommand)]
     Association(Association),
@@ -416,6 +420,7 @@ impl Cli {
             Topic::Lost => node_or_members()?.list_lost(),
             Topic::Disk => self.admin_client()?.show_disks(),
             Topic::ConfirmClock => self.admin_client()?.confirm_clock(),
+            Topic::ConfirmRegistry => self.admin_client()?.confirm_registry(),
             Topic::Association(command) => association::run(self, &node_or_members()?, command),
             Topic::ApiUser(command) => api_user(&node_or_members()?, command),
             Topic::Account(command) => command.run(&node_or_members()?),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use filegrid_common::calendar;
 use filegrid_common::registry::{Group, Node, Replication};
-use filegrid_meta::node_api::{CatchUp, Overview, SharedDomain};
+use filegrid_meta::node_api::{CatchUp, Overview, ReplicaReport, SharedDomain};
 use serde_json::{Value, json};
 
 use crate::moves::describe_move;
@@ -96,9 +96,17 @@ fn describe_group(overview: &Overview, group: &Group, shared: Option<&SharedDoma
     for node in &learners {
         let catch_up = overview.catch_up(group, *node);
         text += &format!("  learner {}: {}\n", name(*node), describe_catch_up(&catch_up));
-        text += &describe_age(overview, group.id, *node);
         changed.extend(last_change(overview, group.id, *node).map(|time| (name(*node), time)));
         catch_ups.insert(name(*node), catch_up_json(&catch_up));
+    }
+    let mut replicas = BTreeMap::new();
+    for node in group.nodes() {
+        text += &describe_replica(overview, group.id, node);
+        replicas.extend(
+            overview
+                .report_of(group.id, node)
+                .map(|report| (name(node), replica_json(report))),
+        );
     }
     let names = |nodes: &[u64]| nodes.iter().copied().map(name).collect::<Vec<_>>();
     let moving = group
@@ -109,7 +117,7 @@ fn describe_group(overview: &Overview, group: &Group, shared: Option<&SharedDoma
         "learners": names(&learners), "in_sync": group.in_sync.len(), "wanted": wanted,
         "confirmed": group.is_confirmed(), "learners_changed_at": changed, "copies": copies,
         "has_primary": overview.has_primary(group), "bytes": overview.group_bytes.get(&group.id),
-        "moving": moving, "shares": shared, "catch_ups": catch_ups,
+        "moving": moving, "shares": shared, "catch_ups": catch_ups, "replicas": replicas,
     });
     CommandOutput::new(text, json)
 }
@@ -118,7 +126,21 @@ fn describe_group(overview: &Overview, group: &Group, shared: Option<&SharedDoma
 fn remarks(overview: &Overview, group: &Group, shared: Option<&SharedDomain>) -> Vec<String> {
     let mut remarks = Vec::new();
     if !overview.has_primary(group) {
-        remarks.push("no primary runs, so its files are unavailable".to_owned());
+        let verb = if overview.running.contains(&group.primary) {
+            "serves"
+        } else {
+            "runs"
+        };
+        remarks.push(format!("no primary {verb}, so its files are unavailable"));
+        if let Some((node, _)) = overview
+            .newest_copy(group)
+            .filter(|_| overview.able_replica(group).is_none())
+        {
+            remarks.push(format!(
+                "node {} has the newest running copy, which `group force-primary` can serve",
+                name(node)
+            ));
+        }
     }
     if let Some(moving) = group.moving {
         remarks.push(format!(
@@ -150,6 +172,18 @@ pub(crate) fn describe_catch_up(catch_up: &CatchUp) -> String {
         ),
         None => catch_up.to_string(),
     }
+}
+
+fn replica_json(report: &ReplicaReport) -> Value {
+    let changed_at = report
+        .copy
+        .and_then(|copy| copy.changed_ms)
+        .map(calendar::in_seconds);
+    json!({
+        "serving": report.is_serving, "failure": report.failure, "complete": report.is_whole && !report.is_partial(),
+        "has_copy": !report.is_partial(), "missing_files": report.missing_files, "sick_disk": report.has_sick_disk,
+        "position": report.copy.map(|copy| copy.changes), "changed_at": changed_at,
+    })
 }
 
 fn catch_up_json(catch_up: &CatchUp) -> Value {
@@ -202,12 +236,25 @@ fn last_change(overview: &Overview, group: u64, node: u64) -> Option<String> {
     Some(calendar::in_seconds(time_ms))
 }
 
-/// Returns a line about the age of a learner; empty if that is unknown.
-pub(crate) fn describe_age(overview: &Overview, group: u64, node: u64) -> String {
-    let describe = |time| {
-        format!("  the replica of group {group:016x} on node {node:016x} has no changes after {time}\n")
+/// Returns the lines for a replica that has just been forced.
+///
+/// Its reason for not serving has ended with that.
+pub(crate) fn describe_forced(overview: &Overview, group: u64, node: u64) -> String {
+    let mut overview = overview.clone();
+    let reports = overview.replicas.values_mut().flat_map(BTreeMap::values_mut);
+    reports.for_each(|report| report.failure = None);
+    describe_replica(&overview, group, node)
+}
+
+/// Returns a line for each remark of a replica. A learner of version 0.4 reports only its age.
+fn describe_replica(overview: &Overview, group: u64, node: u64) -> String {
+    let age = || {
+        Vec::from_iter(last_change(overview, group, node).map(|time| format!("has no changes after {time}")))
     };
-    last_change(overview, group, node)
-        .map(describe)
-        .unwrap_or_default()
+    let remarks = overview
+        .report_of(group, node)
+        .map_or_else(age, ReplicaReport::remarks);
+    let line =
+        |remark: &String| format!("  the replica of group {group:016x} on node {node:016x} {remark}\n");
+    remarks.iter().map(line).collect()
 }

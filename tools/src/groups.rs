@@ -3,17 +3,21 @@
 use std::time::Duration;
 
 use filegrid_common::registry::{Group, GroupChange, RegistryCommand, Replication};
-use filegrid_meta::node_api::{GROUPS, Overview, member_without_groups};
+use filegrid_meta::node_api::{GROUPS, Overview, ReplicaReport, member_without_groups};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use crate::client::{OperatorClient, RETRY_PAUSE_MS, TIMEOUT_S, reply_within};
-use crate::group_list::{describe_age, name, settings_line, show_all, show_one};
+use crate::group_list::{describe_forced, name, settings_line, show_all, show_one};
 use crate::output::CommandOutput;
 use crate::pending_work::{PendingWork, ProgressLines};
 
 /// Time in which a new leader hears of all running nodes.
 const NODES_WAIT: Duration = Duration::from_secs(5);
+
+/// Reason why a learner is not forced.
+const INCOMPLETE: &str = "its replica has no complete copy; start a node that has one, or add --accept-incomplete to \
+                          give up the files that it lacks";
 
 impl OperatorClient {
     pub(crate) async fn overview(&self) -> Result<Overview, String> {
@@ -137,43 +141,77 @@ impl OperatorClient {
     ///
     /// # Errors
     ///
-    /// Also if it is a learner or is stopped, while another replica in sync runs.
-    pub async fn force_primary(&self, id: u64, node: u64) -> Result<CommandOutput, String> {
+    /// Also if it is a learner or is stopped, while another replica in sync runs; or if it is a learner without a
+    /// complete copy, unless the caller `accepts_incomplete`.
+    pub async fn force_primary(
+        &self,
+        id: u64,
+        node: u64,
+        accepts_incomplete: bool,
+    ) -> Result<CommandOutput, String> {
         let overview = self.settled_overview().await?;
-        let group = overview.groups.get(&id);
-        let may_serve =
-            |group: &&Group| group.in_sync.contains_key(&node) && overview.running.contains(&node);
-        if let Some(group) = group.filter(|group| !may_serve(group) && group.has_replica(node))
-            && let Some(running) = running_in_sync(&overview, group)
-        {
-            return Err(format!(
-                "cannot make node {node:016x} the primary of group {id:016x}: node {running:016x} runs and is in sync, \
-                 and its newer changes would be lost; stop that node first if its replica is the wrong one"
-            ));
+        let refuse = |reason: &str| {
+            Err(format!(
+                "cannot make node {node:016x} the primary of group {id:016x}: {reason}"
+            ))
+        };
+        let mut warning = String::new();
+        if let Some(group) = overview.groups.get(&id).filter(|group| group.has_replica(node)) {
+            let may_serve = group.in_sync.contains_key(&node) && overview.running.contains(&node);
+            if let Some(running) = overview.able_replica(group).filter(|_| !may_serve) {
+                return refuse(&format!(
+                    "node {running:016x} runs and is in sync, and its newer changes would be lost; stop that node \
+                     first if its replica is the wrong one"
+                ));
+            }
+            if is_incomplete(&overview, group, node) && !accepts_incomplete {
+                return refuse(INCOMPLETE);
+            }
+            if let Some(newer) = newer_node(&overview, group, node) {
+                warning =
+                    format!("  warning: node {newer:016x} has a newer copy, which will be overwritten\n");
+            }
         }
         let mut output = self.change_group(id, GroupChange::ForcePrimary(node)).await?;
-        output.text += &describe_age(&overview, id, node);
+        output.text += &(describe_forced(&overview, id, node) + &warning);
         Ok(output)
     }
 
-    /// Makes the replicas of a node primary in all groups that have no running replica in sync.
+    /// Makes the replicas of a node primary in all groups that no replica in sync can serve.
+    ///
+    /// Leaves out the groups that [`OperatorClient::force_primary`] would refuse, and those with a newer copy on
+    /// another running node.
     ///
     /// # Errors
     ///
     /// As for [`OperatorClient::change_group`].
-    pub async fn force_all_primaries(&self, node: u64) -> Result<CommandOutput, String> {
-        let (overview, mut ages) = (self.settled_overview().await?, String::new());
-        for group in overview
-            .groups
-            .values()
-            .filter(|group| group.has_replica(node) && running_in_sync(&overview, group).is_none())
-        {
-            self.change_group(group.id, GroupChange::ForcePrimary(node))
-                .await?;
-            ages += &describe_age(&overview, group.id, node);
+    pub async fn force_all_primaries(
+        &self,
+        node: u64,
+        accepts_incomplete: bool,
+    ) -> Result<CommandOutput, String> {
+        let (overview, mut notes) = (self.settled_overview().await?, String::new());
+        let is_unserved = |group: &&Group| group.has_replica(node) && overview.able_replica(group).is_none();
+        for group in overview.groups.values().filter(is_unserved) {
+            let id = group.id;
+            notes += &if is_incomplete(&overview, group, node) && !accepts_incomplete {
+                format!("left out group {id:016x}: {INCOMPLETE}\n")
+            } else if let Some(newer) = newer_node(&overview, group, node) {
+                format!("left out group {id:016x}: node {newer:016x} has a newer copy; choose that node\n")
+            } else {
+                self.change_group(id, GroupChange::ForcePrimary(node)).await?;
+                format!(
+                    "forced group {id:016x}, which serves in a few seconds\n{}",
+                    describe_forced(&overview, id, node)
+                )
+            };
         }
         let mut output = self.list_groups().await?;
-        output.text += &ages;
+        if notes.is_empty() {
+            notes =
+                format!("forced no group: each group of node {node:016x} has a running replica in sync\n");
+        }
+        output.text += &notes;
         Ok(output)
     }
 
@@ -233,8 +271,17 @@ impl OperatorClient {
     }
 }
 
-/// Returns a running node whose replica has all confirmed changes of a group.
-fn running_in_sync(overview: &Overview, group: &Group) -> Option<u64> {
-    let mut in_sync = group.in_sync.keys().copied().filter(|_| group.is_confirmed());
-    in_sync.find(|node| overview.running.contains(node))
+/// Returns true for a learner that reports no usable copy.
+fn is_incomplete(overview: &Overview, group: &Group, node: u64) -> bool {
+    let report = overview.report_of(group.id, node);
+    group.learners.contains(&node) && report.is_some_and(ReplicaReport::is_partial)
+}
+
+/// Returns a node whose copy of a group has more changes than that of `node`.
+fn newer_node(overview: &Overview, group: &Group, node: u64) -> Option<u64> {
+    let (own, (newest, copy)) = (
+        overview.report_of(group.id, node)?.copy?,
+        overview.newest_copy(group)?,
+    );
+    (copy.changes > own.changes).then_some(newest)
 }

@@ -48,6 +48,7 @@ mod recent_logins;
 mod registry_cache;
 mod registry_file;
 mod registry_inbox;
+mod registry_rollback;
 mod registry_writer;
 mod second_factor;
 mod secret_box;

@@ -19,6 +19,7 @@ use filegrid_tree::AssociationId;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::registry_file::{self, StoredRegistry};
+use super::registry_rollback::Rollback;
 use super::user_limits::UserLimits;
 use crate::limits::{
     CONTACT_LOST_RETRY_S, FAILOVER_RETRY_S, MOVE_POLL, MOVE_WAIT_MAX, PROCESS_REGISTRY_WAIT,
@@ -60,6 +61,7 @@ struct ProcessState {
     serving: Mutex<Vec<Weak<RegistryCache>>>,
     /// Address at which the process reaches its own relay port.
     relay: OnceLock<String>,
+    rollback: Rollback,
 }
 
 /// State of the copy on disk.
@@ -86,7 +88,10 @@ impl RegistryCache {
             node: AtomicU64::new(0),
             host: OnceLock::new(),
             primary: OnceLock::new(),
-            process: Arc::default(),
+            process: Arc::new(ProcessState {
+                rollback: Rollback::open(data)?,
+                ..ProcessState::default()
+            }),
             contact_timeout_ms: AtomicI64::new(i64::MAX),
             writes: Mutex::default(),
             saved: Some(Mutex::new(Saved { copy, confirmed_ms })),
@@ -279,6 +284,13 @@ impl RegistryCache {
         if from == to || self.is_view {
             return;
         }
+        let old = self.current();
+        // A node that joins a cluster gives up a registry of its own.
+        let replaced = (changes.is_none() && old.is_taken_over(self.host())).then_some(&*old);
+        // A group that follows the cluster later than its front must not end a hold by its newer registry.
+        if replaced.is_some() || !self.is_behind_front() {
+            self.process.rollback.note(replaced, &registry);
+        }
         let writes = changes.is_none().then(|| lock(&self.writes));
         let mut saved = self.saved.as_ref().map(lock);
         let written = saved.as_mut().map(|saved| match changes {
@@ -290,6 +302,38 @@ impl RegistryCache {
         self.current.store(registry);
         self.version.fetch_add(1, Ordering::AcqRel);
         drop((saved, writes));
+    }
+
+    /// Returns the reason why the settings of an association may remove nothing; `None` if they may.
+    #[must_use]
+    pub fn removal_hold(&self, association: AssociationId) -> Option<&'static str> {
+        let reason =
+            "the settings have gone back in time, as after a restore; the operator must confirm them";
+        self.process.rollback.holds(association).then_some(reason)
+    }
+
+    /// Ends each [`Self::removal_hold`] of the process, and returns their number. Blocks.
+    ///
+    /// # Errors
+    ///
+    /// If the disk cannot store that.
+    pub fn confirm_rollback(&self) -> std::io::Result<usize> {
+        self.process.rollback.confirm()
+    }
+
+    /// Returns each [`Self::removal_hold`] of the process for another node; `None` if there is none.
+    #[must_use]
+    pub fn export_holds(&self) -> Option<Vec<u8>> {
+        self.process.rollback.export()
+    }
+
+    /// Adds the holds that another node has exported. Blocks.
+    ///
+    /// # Errors
+    ///
+    /// If they cannot be read, or the disk cannot store them.
+    pub fn import_holds(&self, holds: &[u8]) -> std::io::Result<()> {
+        self.process.rollback.import(holds, &self.current())
     }
 
     /// Notes a contact with the cluster, at which this registry was current.

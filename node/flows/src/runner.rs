@@ -196,9 +196,10 @@ impl<'a> Runner<'a> {
         timeout(DRAIN, all).await.unwrap_or(Ok(()))
     }
 
-    /// Returns true while the flow may lack files and jobs that it had before.
+    /// Returns true while the flow may lack files and jobs that it had before, or have outdated settings.
     fn is_held(&mut self) -> Result<bool, Error> {
-        if self.has_current_data {
+        let registry = self.flow.context.registrar.registry();
+        if self.has_current_data && registry.removal_hold(self.flow.key.association).is_none() {
             return Ok(false);
         }
         let age = (self.flow.context.data_age)(self.flow.key.association)?;

@@ -347,6 +347,7 @@ impl<K: JobKind> Supervisor<K> {
                 if registry.webhook(association, id).is_none()
                     && registry.resource(association, id).is_none()
                     && !self.events.is_closed(association)
+                    && self.registry.removal_hold(association).is_none()
                 {
                     remove_rows(&self.events, *consumer, key).await?;
                 }

@@ -12,21 +12,24 @@ use std::time::{Duration, Instant};
 use filegrid_base::trusted_clock::{self, ClockDoubt};
 use filegrid_base::uring::AlignedBuf;
 use filegrid_common::rpc::{Reader, Writer};
+use filegrid_store::StoredFiles as _;
 use tokio::io::{AsyncWriteExt as _, BufReader, BufWriter};
 use tokio::sync::{Notify, Semaphore, mpsc};
+use tokio::time::sleep;
 
 use crate::catch_up::Pace;
+use crate::condition::Condition;
 use crate::end_signal::{EndSignal, end_signal};
 use crate::frame::{FEATURES, Feature, FileOp, Frame, Greeted, POSITION, Request, check_path, invalid};
 use crate::hand_over::SealSlot;
-use crate::limits::UNAPPLIED_MAX_BYTES;
+use crate::limits::{TICK, UNAPPLIED_MAX_BYTES};
 use crate::position::{NewerAlarm, read_position};
 use crate::replica_tree::ReplicaTree;
 use crate::room::Room;
 use crate::staging::{Distrusted, Staging};
-use crate::system::{self, blocking, fs, spawn_blocking, spawn_worker};
+use crate::system::{self, blocking, fs, spawn_blocking, spawn_inquiry, spawn_worker};
 use crate::tree_worker::TreeWorker;
-use crate::{chunk_sums, file_ops, scrub, switch};
+use crate::{Runner, chunk_sums, file_ops, inventory, placement, scrub, switch};
 
 /// Connection of a node that claims to be primary.
 pub(crate) struct Greeting {
@@ -47,6 +50,8 @@ pub(crate) struct Session {
     pub staging: Staging,
     pub seal: SealSlot,
     pub newer: NewerAlarm,
+    pub condition: Condition,
+    runner: Arc<dyn Runner>,
     /// True if the replica may catch up from its journal.
     pub may_update: bool,
     /// True if the primary sends marks.
@@ -86,6 +91,22 @@ enum Stage {
     Sealed,
 }
 
+/// Marks a replica as current until it is dropped.
+struct Current<'a>(&'a Condition);
+
+impl<'a> Current<'a> {
+    fn new(condition: &'a Condition) -> Self {
+        condition.set_current(true);
+        Self(condition)
+    }
+}
+
+impl Drop for Current<'_> {
+    fn drop(&mut self) {
+        self.0.set_current(false);
+    }
+}
+
 /// Reason why a connection has ended.
 pub(crate) enum Ended {
     Connection,
@@ -96,9 +117,10 @@ pub(crate) enum Ended {
 impl Session {
     pub(crate) fn new(
         root: &Path,
+        runner: Arc<dyn Runner>,
         room: Room,
         distrusted: Distrusted,
-        (seal, newer): (SealSlot, NewerAlarm),
+        (seal, newer, condition): (SealSlot, NewerAlarm, Condition),
         (may_update, gets_marks): (bool, bool),
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -107,6 +129,8 @@ impl Session {
             staging: Staging::new(root, distrusted),
             seal,
             newer,
+            condition,
+            runner,
             may_update,
             gets_marks,
             tree: OnceLock::new(),
@@ -169,7 +193,7 @@ impl Session {
         }
         let mut reply = replica.to_le_bytes().to_vec();
         if wants(FEATURES) {
-            let features = vec![Feature::Journal, Feature::Lanes];
+            let features = vec![Feature::Journal, Feature::Lanes, Feature::Reports];
             let session = self.key().unwrap_or_default().0;
             serde_json::to_writer(
                 &mut reply,
@@ -186,12 +210,15 @@ impl Session {
     }
 
     /// Replies to a greeting with the ID of the replica, and executes requests. Sets `heard` at each one.
+    ///
+    /// Calls `on_inventory` when it knows which blobs the replica lacks.
     pub(crate) async fn serve(
         self: Arc<Self>,
         mut greeting: Greeting,
         replica: u64,
         heard: &Cell<Instant>,
         (scrub_pace, scrub_pause): (Option<&Pace>, Duration),
+        on_inventory: impl AsyncFn(),
     ) -> Ended {
         let (results, mut done) = mpsc::unbounded_channel();
         let (_stop_lanes, ended) = end_signal();
@@ -221,13 +248,25 @@ impl Session {
         };
         let scrub = async {
             self.switched.notified().await;
+            let _current = Current::new(&self.condition);
             while self
                 .with_tree(|session, tree| switch::merge_some(&session.root, tree))
                 .await?
             {}
-            match scrub_pace {
-                Some(pace) => scrub::check_blobs(&self, pace, scrub_pause).await,
-                None => pending().await,
+            let check_blobs = async {
+                let Some(pace) = scrub_pace else {
+                    return pending().await;
+                };
+                // The scrub would end the connection for each missing blob.
+                while !self.condition.report().is_whole {
+                    sleep(TICK).await;
+                }
+                scrub::check_blobs(&self, pace, scrub_pause).await
+            };
+            tokio::select! {
+                biased;
+                failed = inventory::check_backup(&self, on_inventory) => failed,
+                failed = check_blobs => failed,
             }
         };
         tokio::select! {
@@ -257,6 +296,12 @@ impl Session {
                     send(results, frame.number, Ok(Vec::new()), None);
                     continue;
                 }
+                (Some(Request::Report { restored_count }), _) => {
+                    self.condition.set_restored_count(*restored_count);
+                    let report = serde_json::to_vec(&self.condition.report()).map_err(io::Error::from);
+                    send(results, frame.number, report, None);
+                    continue;
+                }
                 (Some(Request::Mark { .. }), Stage::Sealed) => continue,
                 (
                     Some(Request::Begin | Request::Continue { .. } | Request::Update { .. }),
@@ -280,10 +325,16 @@ impl Session {
                 | (Some(Request::CheckRows | Request::Persist), _) => {}
                 _ => {
                     let (session, results) = (Arc::clone(self), results.clone());
-                    spawn_blocking(move || {
+                    let is_heartbeat = frame.request == Some(Request::Heartbeat);
+                    let work = move || {
                         let reply = session.execute(&mut frame, stage);
                         send(&results, frame.number, reply, Some(frame.payload));
-                    });
+                    };
+                    if is_heartbeat {
+                        spawn_inquiry(work);
+                    } else {
+                        spawn_blocking(work);
+                    }
                     continue;
                 }
             }
@@ -308,8 +359,17 @@ impl Session {
                 }
                 return Ok(reply);
             }
+            (Some(Request::Probe { group }), _) => {
+                let has_failed = placement::check(&self.root, *group).is_err();
+                return Ok(Vec::from_iter(has_failed.then_some(1)));
+            }
+            (Some(Request::Hold), _) => return self.runner.import_holds(&frame.payload).map(|()| Vec::new()),
+            (Some(Request::Size(path)), Stage::Current | Stage::Sealed) => {
+                let size = file_ops::Files.size(&self.root.join(check_path(path)?));
+                return Ok(size.map(|size| size.to_le_bytes().to_vec()).unwrap_or_default());
+            }
             (Some(Request::Exists(path)), _) => return Ok(vec![fs::exists(path).unwrap_or(false).into()]),
-            (Some(Request::Read { path, offset, length }), Stage::Current) => {
+            (Some(Request::Read { path, offset, length }), Stage::Current | Stage::Sealed) => {
                 return Ok(file_ops::read(
                     &self.root.join(check_path(path)?),
                     *offset,

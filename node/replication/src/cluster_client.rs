@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use filegrid_common::registry::{GroupChange, RegistryCommand, ReplicaCommand};
 use filegrid_meta::cluster_state::{Reply, StoreCommand};
-use filegrid_meta::node_api::{LearnerTimes, NodeReport, Overview};
+use filegrid_meta::node_api::{NodeReport, Overview};
 use tokio::sync::{Mutex, Notify};
 
 use crate::limits::{MEMBER_TIMEOUT, OVERVIEW_AGE_MAX, TICK};
@@ -23,9 +23,7 @@ pub(crate) struct ClusterClient {
     heard: Cell<Option<Instant>>,
     /// Held during a request for the overview, so that no older one replaces a newer one.
     turn: Mutex<()>,
-    /// Learners of this node, which each request reports.
-    pub learners: RefCell<LearnerTimes>,
-    /// All else that each request reports.
+    /// What each request reports.
     pub reporter: Reporter,
     /// Wakes the replicas after a change of a configuration or a link, and when a node comes or goes.
     pub changed: Notify,
@@ -39,7 +37,6 @@ impl ClusterClient {
             overview: RefCell::default(),
             heard: Cell::new(None),
             turn: Mutex::default(),
-            learners: RefCell::default(),
             reporter: Reporter::new(zone),
             changed: Notify::new(),
         }
@@ -63,9 +60,8 @@ impl ClusterClient {
     }
 
     fn report(&self) -> NodeReport {
-        let learners = self.learners.borrow().clone();
         self.reporter
-            .report(learners, &self.overview().unwrap_or_default())
+            .report(self.node, &self.overview().unwrap_or_default())
     }
 
     /// Requests a new overview. The session of the node reports a cluster that is away.

@@ -58,6 +58,17 @@ pub(crate) enum Request {
     ///
     /// If the request has a payload, one more byte tells that the clock of the node differs from that of most members.
     Heartbeat,
+    /// The reply is the [`filegrid_meta::node_api::ReplicaReport`] of the replica as JSON.
+    ///
+    /// Only [`Feature::Reports`] offers it, like the next three. The number counts the blobs that the primary has
+    /// restored in this epoch.
+    Report { restored_count: u64 },
+    /// The reply is empty if the disk has stored a file.
+    Probe { group: u64 },
+    /// The reply is the length of a file (8); it is empty if that cannot be read.
+    Size(PathBuf),
+    /// The payload is the result of [`crate::Runner::export_holds`].
+    Hold,
     /// The reply only shows that the sender is still primary.
     Confirm,
     /// Operation on a file. The payload has the bytes of a write, or none if they are zeros.
@@ -142,7 +153,7 @@ pub(crate) enum Request {
     Resume { epoch: u64 },
 }
 
-/// Part of the protocol that a replica of version 0.3 lacks.
+/// Part of the protocol that the replicas of earlier versions lack.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Feature {
@@ -150,6 +161,8 @@ pub(crate) enum Feature {
     Journal,
     /// It accepts a connection of each shard.
     Lanes,
+    /// It reports its condition, and probes its disk.
+    Reports,
     #[serde(other)]
     Unknown,
 }

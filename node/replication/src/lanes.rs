@@ -269,7 +269,7 @@ impl Lane {
                 let mut pending = self.pending.borrow_mut();
                 let Some(pending) = &mut *pending else { continue };
                 // One slow operation is no stall while the disk completes those of other lanes.
-                pending.progressed = link.with(|link| link.share_progress(pending.progressed))?;
+                link.with(|link| link.share_progress(pending))?;
                 let checked = pending.check(REQUEST_MAX, true);
                 if std::mem::replace(&mut has_failed, checked.is_err()) {
                     checked.map_err(io::Error::other)?;

@@ -16,7 +16,9 @@
 //! | `backup`, `file_ops`, `tree_worker`, `replica_tree` | the side of that replica: connection, files and rows |
 //! | `staging`, `room`, `switch` | the new state of a learner; the space for it; the step to it |
 //! | `position`, `former` | the comparison that protects newer replicas; a replica that its group has dropped |
-//! | `scrub`, `rescue` | the search for its damage; its protection from the primary's |
+//! | `scrub`, `rescue` | the search for its damage; its protection from the primary's damage |
+//! | `inventory`, `disk_watch` | the search for missing blobs; the verdict on a primary's disk |
+//! | `condition`, `stored_replicas` | what a replica reports; the same while no node runs |
 //! | `frame`, `cluster_client` | requests between replicas; requests to the metadata cluster |
 //! | `reporter`, `progress` | what a node tells the members: site, room, sizes; the state of a catch-up |
 //! | `system`, `simulation` | clock, threads, disks and network; a cluster from a seed in their place |
@@ -25,7 +27,9 @@ mod backup;
 mod catch_up;
 mod chunk_sums;
 mod cluster_client;
+mod condition;
 mod connection;
+mod disk_watch;
 mod end_signal;
 mod file_copy;
 mod file_ops;
@@ -33,6 +37,7 @@ mod file_uses;
 mod former;
 mod frame;
 mod hand_over;
+mod inventory;
 mod journal;
 mod lane_server;
 mod lanes;
@@ -60,6 +65,7 @@ mod scrub;
 #[cfg(test)]
 mod simulation;
 mod staging;
+mod stored_replicas;
 mod switch;
 #[cfg(not(test))]
 mod system;
@@ -97,6 +103,7 @@ use self::placement::Stored;
 use self::replica::Replica;
 #[cfg(test)]
 use self::simulation::system;
+pub use self::stored_replicas::{StoredReplica, stored_replicas};
 #[cfg(not(test))]
 pub use self::system::start;
 use self::system::{Incoming, Network};
@@ -139,6 +146,16 @@ pub trait Runner: Send + Sync {
 
     /// Returns the bytes in the bins of the associations whose files are in `DATA`.
     fn bin_bytes(&self) -> u64;
+
+    /// Returns the associations whose removals wait because the registry has gone back in time, if any.
+    fn export_holds(&self) -> Option<Vec<u8>>;
+
+    /// Lets the removals of those associations wait on this node too. Blocks.
+    ///
+    /// # Errors
+    ///
+    /// If the disk cannot store that.
+    fn import_holds(&self, holds: &[u8]) -> std::io::Result<()>;
 
     /// Ends the process with an error.
     fn fail(&self, error: String);

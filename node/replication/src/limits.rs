@@ -20,13 +20,60 @@ const _: () = assert!(
         && LEASE.as_millis() < PRIMARY_SILENCE_MAX.as_millis()
 );
 
-/// Time for which a removal waits for an error of the own disk. It must come before the lease ends.
-pub(crate) const DISK_PROBE_WAIT: Duration = Duration::from_millis(200);
 /// Silence of a learner after which its catch-up ends. No client waits for it.
 pub(crate) const LEARNER_SILENCE_MAX: Duration = Duration::from_secs(15);
 
-/// Time for which a responsive backup may complete no write. A healthy disk can stall for seconds.
+/// Time for which a responsive replica may complete no write. A healthy disk can stall for seconds.
 pub(crate) const DISK_STALL_MAX: Duration = Duration::from_secs(8);
+
+/// Wait of a primary for its own disk from which it excuses the disks of its backups.
+///
+/// All may share the cause.
+pub(crate) const DISK_SLOW_WAIT: Duration = Duration::from_secs(1);
+
+/// Time without progress of other operations than log writes, after which a primary probes its disk.
+pub(crate) const DISK_PROBE_DELAY: Duration = Duration::from_secs(3);
+
+/// Time in which the disk of a backup must store a probe, to count as better than one that has stalled.
+pub(crate) const DISK_PROBE_MAX: Duration = Duration::from_secs(1);
+
+/// Failures in a row of one kind of operation, at which a disk does not work. One may be chance.
+pub(crate) const DISK_FAILURES_MAX_COUNT: u32 = 3;
+
+/// Successes that outweigh one failure.
+///
+/// A disk may fail only in some directories, or on some of its blocks.
+pub(crate) const DISK_FAILURE_WEIGHT: u32 = 4;
+
+/// Time without a failure after which earlier ones are forgotten, since their kind may not run again.
+pub(crate) const DISK_FAILURES_MEMORY: Duration = Duration::from_secs(60);
+
+/// Time after a failed change in which a primary doubts its disk.
+pub(crate) const DISK_DOUBT_TIME: Duration = Duration::from_secs(10);
+
+/// Time for which such a primary keeps a lost backup whose node runs. That is enough for a failover.
+pub(crate) const DOUBTFUL_REMOVAL_DELAY: Duration = Duration::from_secs(6);
+
+/// Time for which a replica that has given way gets the role only if its primary stops or stalls.
+///
+/// It grows fourfold with each relapse.
+pub(crate) const SICK_DISK_TIME: Duration = Duration::from_secs(60);
+
+/// Longest such time, and the time without a relapse after which it is the shortest again.
+pub(crate) const SICK_DISK_TIME_MAX: Duration = Duration::from_secs(3600);
+
+/// Time for which the promotion of a learner waits for its search for missing blobs.
+///
+/// A small group needs less.
+pub(crate) const INVENTORY_WAIT: Duration = Duration::from_millis(500);
+
+/// Pause before a replica looks again for blobs that no replica has had.
+///
+/// Their files may be deleted by then.
+pub(crate) const MISSING_RETRY_PAUSE: Duration = Duration::from_secs(30);
+
+/// Missing blobs whose names a backup keeps for its catch-up, or a primary for their repair.
+pub(crate) const DISTRUSTED_MAX_COUNT: usize = 10_000;
 
 /// Time for one request to a backup, such as syncing its tree.
 pub(crate) const REQUEST_MAX: Duration = Duration::from_secs(60);

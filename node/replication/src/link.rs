@@ -140,10 +140,15 @@ impl Link {
         self.takes_lanes() && since(self.carried) > HEARTBEAT_INTERVAL
     }
 
-    /// Notes the progress of the replica's disk that a lane has seen. Returns the last of all lanes.
-    pub(crate) fn share_progress(&mut self, progressed: Instant) -> Instant {
-        self.pending.progressed = self.pending.progressed.max(progressed);
-        self.pending.progressed
+    /// Exchanges with a lane what is known of the replica's disk.
+    pub(crate) fn share_progress(&mut self, lane: &mut PendingRequests) {
+        self.pending.progressed = self.pending.progressed.max(lane.progressed);
+        (lane.progressed, lane.excused) = (self.pending.progressed, self.pending.excused);
+    }
+
+    /// Lets no wait so far count against the replica.
+    pub(crate) fn excuse(&mut self) {
+        self.pending.excused = system::now();
     }
 
     /// Requests a connection for a shard.

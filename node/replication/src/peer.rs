@@ -4,16 +4,20 @@ use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
 use std::io;
 use std::rc::Rc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use filegrid_base::metrics;
-use filegrid_meta::node_api::Obstacle;
+use filegrid_meta::node_api::{Obstacle, ReplicaReport};
 use filegrid_store::ReplicaPosition;
 use tokio::time::sleep;
 
 use crate::catch_up::catch_up;
 use crate::connection::{LinkRef, ReplicaConnection};
-use crate::limits::{CATCH_UP_BACKOFF, RECONNECT_PAUSE};
+use crate::frame::{Feature, Request};
+use crate::limits::{
+    CATCH_UP_BACKOFF, DISK_PROBE_MAX, HEARTBEAT_INTERVAL, INVENTORY_WAIT, RECONNECT_PAUSE, TICK,
+};
 use crate::primary::Lead;
 use crate::progress::CatchUpProgress;
 use crate::replicator::Replicator;
@@ -29,6 +33,10 @@ pub(crate) struct Peer {
     contact: Cell<Contact>,
     since: Cell<Instant>,
     progress: Rc<CatchUpProgress>,
+    /// Its last report on this connection.
+    report: RefCell<ReplicaReport>,
+    /// Time at which its disk has last stored a probe in time.
+    probed: Cell<Option<Instant>>,
     /// Last version for which its promotion was requested since it has connected.
     pub promoted_at: Cell<Option<u64>>,
     /// ID and position that it has sent with its last connection; `None` before the first one.
@@ -42,18 +50,32 @@ impl Peer {
             contact: Cell::new(Contact::Down),
             since: Cell::new(system::now()),
             progress: Rc::default(),
+            report: RefCell::default(),
+            probed: Cell::new(None),
             promoted_at: Cell::new(None),
             greeted: RefCell::default(),
         })
     }
 
     pub(crate) fn view(&self, replicator: &Replicator) -> PeerView {
+        let report = self.report.borrow();
         PeerView {
+            is_whole: report.is_whole,
+            has_sick_disk: report.has_sick_disk,
+            is_probed: self
+                .probed
+                .get()
+                .is_some_and(|probed| since(probed) < HEARTBEAT_INTERVAL),
             has_wrong_clock: replicator.has_wrong_clock(self.node),
             contact: self.contact.get(),
             age: since(self.since.get()),
             blocked: self.progress.blocked_for(),
         }
+    }
+
+    /// Returns the time for which the store has waited for its removal; `None` if it does not.
+    pub(crate) fn broken_for(&self) -> Option<Duration> {
+        (self.contact.get() == Contact::Broken).then(|| since(self.since.get()))
     }
 
     fn set(&self, lead: &Lead, contact: Contact) {
@@ -103,7 +125,11 @@ impl Peer {
                 biased;
                 failed = connection.run(&shared.cluster.network, address) => failed,
                 failed = self.promote(&lead, &link, id) => failed,
+                failed = self.keep_asking(&lead, &link) => failed,
+                failed = self.keep_probing(&lead, &link) => failed,
             };
+            self.report.take();
+            self.probed.take();
             let was_current = matches!(self.contact.get(), Contact::Current(_));
             if was_current {
                 metrics::mine().replicas_removed.add(1);
@@ -120,6 +146,49 @@ impl Peer {
             }
             self.release(&lead).await;
             sleep(backoff.next_delay()).await;
+        }
+    }
+
+    /// Requests the report of the replica.
+    async fn ask(&self, lead: &Lead, link: &LinkRef) -> io::Result<()> {
+        if !link.with(|link| link.offers(Feature::Reports))? {
+            self.report.borrow_mut().is_whole = true;
+            return Ok(());
+        }
+        let restored_count = lead.restored_count.get();
+        let reply = link
+            .call(&Request::Report { restored_count }, Bytes::new())
+            .await?;
+        self.report.replace(serde_json::from_slice(&reply)?);
+        Ok(())
+    }
+
+    async fn keep_asking(&self, lead: &Lead, link: &LinkRef) -> io::Result<Infallible> {
+        loop {
+            self.ask(lead, link).await?;
+            sleep(HEARTBEAT_INTERVAL).await;
+        }
+    }
+
+    /// Probes the disk of the replica while that of the primary does not work.
+    async fn keep_probing(&self, lead: &Lead, link: &LinkRef) -> io::Result<Infallible> {
+        let (group, has_probe) = (
+            lead.replica.group,
+            link.with(|link| link.offers(Feature::Reports))?,
+        );
+        loop {
+            sleep(2 * TICK).await;
+            // A replica of version 0.4 syncs its rows instead, which needs its tree.
+            let request = match self.contact.get() {
+                _ if !lead.has_disk_fault.get() => continue,
+                _ if has_probe => Request::Probe { group },
+                Contact::Current(_) => Request::Persist,
+                Contact::Down | Contact::Up | Contact::Broken => continue,
+            };
+            let sent = system::now();
+            let is_healthy =
+                link.call(&request, Bytes::new()).await?.is_empty() && since(sent) <= DISK_PROBE_MAX;
+            self.probed.set(is_healthy.then(system::now));
         }
     }
 
@@ -149,6 +218,18 @@ impl Peer {
             self.promoted_at.set(Some(0));
         } else {
             self.catch_up(lead, link).await?;
+            // A node with a new disk cannot have noticed that the registry has gone back in time.
+            if let Some(holds) = shared.options.runner.export_holds()
+                && link.with(|link| link.offers(Feature::Reports))?
+            {
+                link.call(&Request::Hold, holds.into()).await?;
+            }
+            let begun = system::now();
+            self.ask(lead, link).await?;
+            while !self.report.borrow().is_whole && since(begun) < INVENTORY_WAIT {
+                sleep(TICK / 10).await;
+                self.ask(lead, link).await?;
+            }
         }
         self.progress.finish();
         self.set(lead, Contact::Current(id));

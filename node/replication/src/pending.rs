@@ -29,6 +29,8 @@ pub(crate) struct PendingRequests {
     pub written_bytes: usize,
     /// Time of the last reply to an operation on a file.
     pub progressed: Instant,
+    /// Time before which no wait counts against the replica.
+    pub excused: Instant,
 }
 
 impl PendingRequests {
@@ -38,6 +40,7 @@ impl PendingRequests {
             last_number: 0,
             written_bytes: 0,
             progressed: system::now(),
+            excused: system::now(),
         }
     }
 
@@ -74,11 +77,15 @@ impl PendingRequests {
     /// If the replica `is_live`, its disk must work too.
     pub(crate) fn check(&self, request_max: Duration, is_live: bool) -> Result<(), &'static str> {
         let oldest = self.requests.values().next();
-        if oldest.is_some_and(|oldest| since(oldest.since) > request_max) {
+        if oldest.is_some_and(|oldest| since(oldest.since.max(self.excused)) > request_max) {
             return Err("it has not executed a request in time");
         }
         let urgent = self.requests.values().find(|pending| pending.is_urgent);
-        if is_live && urgent.is_some_and(|urgent| since(urgent.since.max(self.progressed)) > DISK_STALL_MAX) {
+        if is_live
+            && urgent.is_some_and(|urgent| {
+                since(urgent.since.max(self.progressed).max(self.excused)) > DISK_STALL_MAX
+            })
+        {
             return Err("its disk completes no write");
         }
         Ok(())

@@ -7,11 +7,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::ReplicaOptions;
+use crate::disk_watch::is_disk_failure;
 use crate::file_ops::{create_directories, list};
 use crate::replica_file::ReplicaFile;
 use crate::system::fs;
 
-const GROUPS: &str = "groups";
+pub(crate) const GROUPS: &str = "groups";
 
 /// Directory and file of each replica that exists, by group.
 pub(crate) type Stored = BTreeMap<u64, (PathBuf, ReplicaFile)>;
@@ -73,16 +74,13 @@ pub(crate) fn with_files(data: &Path) -> Vec<(u64, PathBuf)> {
     replicas.filter(|(_, directory)| has_state(directory)).collect()
 }
 
-/// Returns true if the disk of a directory stores no file, although nothing is used up. Blocks.
-pub(crate) fn has_failed(directory: &Path, group: u64) -> bool {
-    probe(directory, group).is_err_and(|error| is_disk_failure(&error))
-}
-
-/// Returns true unless an error only says that space, memory or descriptors are used up.
-pub(crate) fn is_disk_failure(error: &io::Error) -> bool {
-    use io::ErrorKind::{OutOfMemory, QuotaExceeded, StorageFull};
-    !matches!(error.kind(), OutOfMemory | QuotaExceeded | StorageFull)
-        && !matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE))
+/// Checks that the disk of a directory stores a file, unless something is used up. Blocks.
+pub(crate) fn check(directory: &Path, group: u64) -> io::Result<()> {
+    match probe(directory, group) {
+        // Two probes at once take the file from each other, and that is no failure.
+        Err(error) if !is_disk_failure(&error) && fs::exists(directory)? => Ok(()),
+        probed => probed.map_err(io::Error::other),
+    }
 }
 
 /// Checks that the disk of a directory stores a file. Blocks.

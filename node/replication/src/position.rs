@@ -9,18 +9,18 @@
 //! Everything here blocks.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use filegrid_base::clock;
 use filegrid_base::metrics::{RaisedFault, ReplicaFault};
+use filegrid_meta::node_api::StoredCopy;
 use filegrid_store::{Lineage, LogTail, NodeState, ReplicaPosition, log_directory};
 use filegrid_tree::View;
 use parking_lot::Mutex;
 
 use crate::file_ops::{Files, ignore_missing, list};
-use crate::switch;
 use crate::system::fs;
+use crate::{room, switch};
 
 const MARK: &str = "newer";
 
@@ -124,15 +124,16 @@ pub(crate) fn read_position(root: &Path) -> io::Result<Option<ReplicaPosition>> 
     }))
 }
 
-/// Returns the Unix time in milliseconds of the last write to a log of a replica; `None` without logs.
-pub(crate) fn last_change_ms(root: &Path) -> Option<i64> {
-    let logs = (0..read_state(root).ok()??.logs).map(|log| log_directory(root, log).join("log"));
-    let segments = logs.flat_map(|log| {
-        let names = list(&log).unwrap_or_default().0.into_iter();
-        names.map(move |name| log.join(name))
-    });
-    let age = segments.filter_map(|segment| fs::age(&segment).ok()).min()?;
-    Some(clock::now_ms() - i64::try_from(age.as_millis()).ok()?)
+/// Describes the replica in a directory by its logs. Changes nothing, so a catch-up may run meanwhile.
+pub(crate) fn read_copy(root: &Path) -> io::Result<StoredCopy> {
+    let state = read_if_present(&root.join("state"))?.and_then(|text| NodeState::decode(&text));
+    let logs = 0..state.as_ref().map_or(0, |state| state.logs);
+    let changed_ms = |log| LogTail::last_change_ms(&Files, segments_of(root, log));
+    Ok(StoredCopy {
+        is_complete: (state.is_some() && !room::is_marked(root)?) || switch::has_begun(root)?,
+        changes: read_tails(root, logs.end).iter().map(|tail| tail.end).sum(),
+        changed_ms: logs.filter_map(changed_ms).max(),
+    })
 }
 
 /// Returns `None` for a new replica, and for one whose state is damaged: no start could open it.
@@ -148,11 +149,14 @@ fn read_if_present(path: &Path) -> io::Result<Option<Vec<u8>>> {
     }
 }
 
+fn segments_of(root: &Path, log: u8) -> impl Iterator<Item = PathBuf> {
+    let directory = log_directory(root, log).join("log");
+    let names = list(&directory).unwrap_or_default().0;
+    names.into_iter().map(move |name| directory.join(name))
+}
+
 fn read_tails(root: &Path, logs: u8) -> Vec<LogTail> {
-    let tail_of = |log| {
-        let directory = log_directory(root, log).join("log");
-        let names = list(&directory).unwrap_or_default().0;
-        LogTail::read(&Files, names.iter().map(|name| directory.join(name)))
-    };
-    (0..logs).map(tail_of).collect()
+    (0..logs)
+        .map(|log| LogTail::read(&Files, segments_of(root, log)))
+        .collect()
 }

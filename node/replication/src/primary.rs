@@ -1,6 +1,9 @@
 //! One epoch of a primary: starts the group's node, keeps the configuration, and passes on the role.
 
+mod disk;
 mod end;
+mod missing;
+mod positions;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -18,20 +21,20 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use self::end::End;
+use crate::disk_watch::DiskJudge;
 use crate::hand_over::{Heirs, Seal, seal_all};
 use crate::limits::{
-    CLOSE_TIMEOUT, CONNECTED_HEIR_TIMEOUT, DISK_PROBE_WAIT, FAILED_START_PAUSE, HAND_OVER_TIMEOUT,
-    MARK_INTERVAL, POSITION_STANDBY_DELAY, POSITION_TIMEOUT, RETURN_DELAY, RETURN_DELAY_MAX,
-    RUNNING_POSITION_TIMEOUT, STOP_GRACE, TICK, TRANSFER_TIMEOUT,
+    CLOSE_TIMEOUT, CONNECTED_HEIR_TIMEOUT, FAILED_START_PAUSE, HAND_OVER_TIMEOUT, MARK_INTERVAL,
+    RETURN_DELAY, RETURN_DELAY_MAX, STOP_GRACE, TICK, TRANSFER_TIMEOUT,
 };
 use crate::peer::Peer;
-use crate::position::read_position;
 use crate::replica::Replica;
 use crate::replicator::Replicator;
+use crate::reporter::cause_of;
 use crate::rules::{Contact, Situation};
 use crate::system::blocking;
 use crate::term::{Progress, Term};
-use crate::{Gap, placement, since, switch, system};
+use crate::{Gap, since, switch, system};
 
 /// Time for which the node that has created a group must be current before it gets the role back.
 #[derive(Default)]
@@ -69,11 +72,17 @@ pub(crate) struct Lead {
     /// True once the cluster has given the epoch to this start.
     is_claimed: Cell<bool>,
     is_deposed: Cell<bool>,
-    has_failed_disk: Cell<bool>,
+    begun: Instant,
+    judge: RefCell<DiskJudge>,
+    /// True while its disk does not work.
+    pub has_disk_fault: Cell<bool>,
+    has_given_way: Cell<bool>,
+    /// Number of missing blobs that it has got from backups.
+    pub restored_count: Cell<u64>,
     /// True while it wants the positions of its backups.
     pub is_comparing: Cell<bool>,
-    /// Node of the backup that must take over, because it is ahead.
-    newer_backup: Cell<Option<u64>>,
+    /// Node of the backup that must take over, because it is ahead or has a working disk.
+    chosen_successor: Cell<Option<u64>>,
     progress: Arc<Progress>,
     /// Lets the starting node serve; `None` if it never may.
     opener: RefCell<Option<watch::Sender<bool>>>,
@@ -115,7 +124,11 @@ pub(crate) async fn lead(replica: &Rc<Replica>, start: u64, claim: Claim) {
         id: replica.id(),
         is_claimed: Cell::new(is_claimed),
         is_deposed: Cell::new(false),
-        has_failed_disk: Cell::new(false),
+        begun: system::now(),
+        judge: RefCell::default(),
+        has_disk_fault: Cell::new(false),
+        has_given_way: Cell::new(false),
+        restored_count: Cell::new(0),
         is_comparing: Cell::new(match claim {
             Claim::Restart => true,
             Claim::Failover(silent) => group
@@ -124,7 +137,7 @@ pub(crate) async fn lead(replica: &Rc<Replica>, start: u64, claim: Claim) {
                 .any(|other| other != silent && is_in_sync(&other)),
             Claim::None | Claim::Succession => false,
         }),
-        newer_backup: Cell::new(None),
+        chosen_successor: Cell::new(None),
         progress: Arc::default(),
         opener: RefCell::new(Some(opener)),
         peers: RefCell::default(),
@@ -148,8 +161,12 @@ pub(crate) async fn lead(replica: &Rc<Replica>, start: u64, claim: Claim) {
         has_failed = lead.serve(term) => has_failed,
         never = lead.keep_configuration() => match never {},
         never = lead.keep_journal() => match never {},
+        never = lead.watch_disk() => match never {},
+        never = lead.keep_probing() => match never {},
+        never = lead.keep_complete() => match never {},
     };
     lead.end();
+    replica.condition.set_fault(false);
     let shared = &replica.shared;
     if shared.stop.is_stopped() {
         return;
@@ -189,6 +206,7 @@ impl Lead {
         Some(decide(&Situation {
             overview: &overview,
             group: &group,
+            is_whole: self.replica.condition.report().is_whole,
             peers: peers
                 .iter()
                 .map(|(node, (peer, _))| (*node, peer.view(&self.replicator)))
@@ -199,11 +217,19 @@ impl Lead {
     /// Makes all operations of the store fail, and closes the connections to the other replicas.
     fn end(&self) {
         self.replicator.end();
+        self.set_serving(false);
         self.opener.take();
         self.peers.take().values().for_each(|(_, task)| task.abort());
     }
 
-    /// Starts and stops the node. Returns true if it has failed.
+    /// Reports if clients are served.
+    fn set_serving(&self, is_serving: bool) {
+        let condition = &self.replica.condition;
+        condition.set_current(is_serving);
+        condition.update(|report| report.is_serving = is_serving);
+    }
+
+    /// Starts and stops the node. Returns true if another replica should get the next chance.
     async fn serve(&self, term: Term) -> bool {
         let (replica, shared) = (&self.replica, &self.replica.shared);
         let (group, name) = (replica.group, format!("{:016x}", replica.group));
@@ -213,7 +239,7 @@ impl Lead {
                 End::Deposed
             }
             Err(_) if shared.stop.is_stopped() => End::Exit(Gap::new(shared.options.drain, ())),
-            Err(_) if self.newer_backup.get().is_some() => End::Deposed,
+            Err(_) if self.chosen_successor.get().is_some() => End::Deposed,
             Err(error) => End::Failure(error),
         };
         let drain = match &end {
@@ -233,6 +259,9 @@ impl Lead {
             }
             End::Failure(error) => {
                 replica.report(&format!("cannot serve a group: {error}"));
+                replica
+                    .condition
+                    .update(|report| report.failure = Some(cause_of(error)));
                 Duration::ZERO
             }
             End::Transfer(gap) => {
@@ -263,8 +292,15 @@ impl Lead {
         }
         // The tree closes with the last reference.
         let _ = blocking(move || Ok(rows.map(drop))).await;
-        let _ = timeout(TRANSFER_TIMEOUT, self.transfer(matches!(end, End::Failure(_)))).await;
-        matches!(end, End::Failure(_))
+        let (has_failed, lost_at) = (matches!(end, End::Failure(_)), self.progress.lost_at.get());
+        if let Some(recovered) = lost_at.filter(|_| has_failed) {
+            let is_newest = self.await_better_backup(recovered.clone()).await;
+            if self.chosen_successor.get().is_none() {
+                return !is_newest;
+            }
+        }
+        let _ = timeout(TRANSFER_TIMEOUT, self.transfer(has_failed)).await;
+        has_failed || self.has_given_way.get()
     }
 
     /// Lets the replicas that are current stay in sync with the next primary. The logs must be closed.
@@ -300,10 +336,11 @@ impl Lead {
         }
         self.heirs.give_up();
         if self.is_comparing.get() {
-            self.newer_backup.set(self.find_newer_backup().await);
+            let newer = self.find_newer_backup().await;
+            self.chosen_successor.update(|chosen| chosen.or(newer));
             self.is_comparing.set(false);
         }
-        if let Some(node) = self.newer_backup.get() {
+        if let Some(node) = self.chosen_successor.get() {
             let (group, node) = (format!("{:016x}", term.group), format!("{node:016x}"));
             tracing::info!(group, node, "a backup has newer changes, and takes over");
             return Err("a backup has newer changes".to_owned());
@@ -313,11 +350,12 @@ impl Lead {
         recovered.map_err(|error| format!("cannot complete a catch-up: {error}"))?;
         self.replica.shared.runner().start(term).await?;
         self.is_serving.set(true);
+        self.set_serving(!self.is_deposed.get());
         let reporter = &self.replica.shared.cluster.reporter;
         reporter.note_primary(self.replica.group, &self.replicator);
         let (directory, newer) = (self.replica.directory(), self.replica.newer.clone());
         // A mark that stays only keeps the directory for longer.
-        let _ = blocking(move || newer.clear(&directory)).await;
+        let _ = blocking(move || newer.clear(&directory).and(crate::room::clear_mark(&directory))).await;
         self.replica.shared.cluster.changed.notify_waiters();
         if let Some(group) = self.configuration() {
             tracing::info!(
@@ -329,56 +367,13 @@ impl Lead {
         Ok(())
     }
 
-    /// Waits for the positions of the backups, and returns the node of one that is ahead.
-    ///
-    /// Its surplus may be unconfirmed, but letting it take over loses nothing.
-    async fn find_newer_backup(&self) -> Option<u64> {
-        let (shared, begun, directory) = (&self.replica.shared, system::now(), self.replica.directory());
-        let own = blocking(move || read_position(&directory)).await.ok()??;
-        let mut needs_standby = self.replica.is_own();
-        while !shared.stop.is_stopped() {
-            let (group, overview) = (self.configuration()?, shared.cluster.overview()?);
-            let mut is_complete = true;
-            for (node, id) in group.in_sync.iter().filter(|(node, _)| **node != group.primary) {
-                let greeted = self
-                    .peers
-                    .borrow()
-                    .get(node)
-                    .and_then(|(peer, _)| peer.greeted.borrow().clone());
-                match greeted {
-                    Some((replica, Some(theirs)))
-                        if replica == *id && theirs.is_ahead_of(&own) && !own.is_ahead_of(&theirs) =>
-                    {
-                        return Some(*node);
-                    }
-                    Some(_) => {}
-                    None if self.claim == Claim::Failover(*node) => {}
-                    None if self.claim != Claim::Restart => is_complete &= since(begun) >= HAND_OVER_TIMEOUT,
-                    None if overview.running.contains(node) => {
-                        is_complete &= since(begun) >= RUNNING_POSITION_TIMEOUT
-                    }
-                    None => is_complete &= since(begun) >= POSITION_TIMEOUT,
-                }
-            }
-            if is_complete {
-                break;
-            }
-            // After a power cut the other node waits for this one too, and only a front accepts its connections.
-            if since(begun) >= POSITION_STANDBY_DELAY && std::mem::take(&mut needs_standby) {
-                shared.runner().stand_by().await;
-            }
-            shared.cluster.tick().await;
-        }
-        None
-    }
-
     /// Passes the role to another replica, if one is in sync. The node must have stopped.
     async fn transfer(&self, waits_for_contact: bool) {
         let (replica, cluster) = (&self.replica, &self.replica.shared.cluster);
-        let has_lost = self.progress.has_lost.load(Ordering::Acquire);
+        let has_lost = self.progress.lost_at.get().is_some();
         while let Some(group) = self.configuration().filter(|group| group.in_sync.len() > 1) {
             match self
-                .newer_backup
+                .chosen_successor
                 .get()
                 .or_else(|| self.decide(|now| now.successor()).flatten())
             {
@@ -426,39 +421,13 @@ impl Lead {
             match command {
                 // The ID must be durable before the cluster knows it.
                 Some((0, _)) if !replica.store(None).await => shared.cluster.tick().await,
-                Some((_, ReplicaCommand::RemoveInSync(_))) if !self.may_remove().await => {
+                Some((_, ReplicaCommand::RemoveInSync(nodes))) if !self.may_remove(&nodes).await => {
                     shared.cluster.tick().await;
                 }
                 Some((version, command)) => shared.cluster.propose(replica.group, version, command).await,
                 None => shared.cluster.tick().await,
             }
         }
-    }
-
-    /// Returns false if the own disk has failed, which breaks the connections to backups too.
-    ///
-    /// One failed probe or write of a log counts for the whole epoch: the node stops, and a dying disk may still store
-    /// a later probe.
-    async fn may_remove(&self) -> bool {
-        if !self.replica.shared.cluster.is_reachable() {
-            return false;
-        }
-        let (directory, group) = (self.replica.directory(), self.replica.group);
-        let probe = blocking(move || Ok(placement::has_failed(&directory, group)));
-        let has_failed = matches!(timeout(DISK_PROBE_WAIT, probe).await, Ok(Ok(true)))
-            || self.replicator.has_failed_write.load(Ordering::Acquire);
-        if has_failed && !self.has_failed_disk.replace(true) {
-            tracing::info!(
-                group = format!("{group:016x}"),
-                "keeping a lost backup: the own disk has failed"
-            );
-        }
-        // A start would wait for the removal for ever.
-        if has_failed && !self.is_serving.get() {
-            self.replicator.end();
-            self.opener.take();
-        }
-        !self.has_failed_disk.get()
     }
 
     /// Acts on the configuration. Returns the next command, with the version that it is for.

@@ -1,6 +1,7 @@
 //! Life of a replica: it follows the primary of its group, until it becomes primary itself.
 
 use std::cell::{Cell, RefCell};
+use std::convert::Infallible;
 use std::io;
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -15,11 +16,12 @@ use tokio::sync::{Mutex, mpsc};
 use tokio::task::JoinHandle;
 
 use crate::backup::{Ended, Greeting, Session};
+use crate::condition::Condition;
 use crate::former::{self, Comparison};
 use crate::frame::MARKS;
 use crate::hand_over::SealSlot;
 use crate::limits::{FIRST_OVERVIEW_WAIT, HEARTBEAT_INTERVAL, PRIMARY_SILENCE_MAX};
-use crate::position::{NewerAlarm, NewerChanges, last_change_ms};
+use crate::position::{NewerAlarm, NewerChanges, read_copy};
 use crate::primary::{self, Claim, ReturnDelay};
 use crate::replica_file::ReplicaFile;
 use crate::room::Room;
@@ -39,6 +41,7 @@ pub(crate) struct Replica {
     distrusted: Distrusted,
     pub seal: SealSlot,
     pub newer: NewerAlarm,
+    pub condition: Condition,
     comparison: Comparison,
     file: RefCell<ReplicaFile>,
     /// Held by the thread that writes the file, which outlives a cancelled [`Self::store`].
@@ -88,6 +91,7 @@ impl Replica {
             distrusted: Distrusted::default(),
             seal: SealSlot::default(),
             newer: NewerAlarm::default(),
+            condition: shared.cluster.reporter.add_replica(group),
             comparison: Comparison::default(),
             is_stored: Cell::new(stored.is_some()),
             file: RefCell::new(stored.map_or_else(ReplicaFile::fresh, Ok)?),
@@ -131,7 +135,30 @@ impl Replica {
     }
 
     /// Runs until the node stops.
-    pub(crate) async fn run(self: Rc<Self>, mut greetings: mpsc::Receiver<Greeting>) {
+    pub(crate) async fn run(self: Rc<Self>, greetings: mpsc::Receiver<Greeting>) {
+        tokio::select! {
+            biased;
+            () = self.take_roles(greetings) => {}
+            never = self.keep_reading() => match never {},
+        }
+    }
+
+    /// Reads the position of a replica that gets no changes, so that the operator can choose by it.
+    async fn keep_reading(&self) -> Infallible {
+        loop {
+            let has_replica = self
+                .configuration()
+                .is_some_and(|group| group.has_replica(self.shared.options.node));
+            if has_replica && self.condition.begin_reading() {
+                let directory = self.directory();
+                self.condition
+                    .set_copy(blocking(move || read_copy(&directory)).await.ok());
+            }
+            tokio::time::sleep(HEARTBEAT_INTERVAL).await;
+        }
+    }
+
+    async fn take_roles(self: &Rc<Self>, mut greetings: mpsc::Receiver<Greeting>) {
         // Nobody can have replaced the only replica, so it needs no cluster to start.
         let mut needs_claim = !self.is_own() || self.file.borrow().has_others();
         while !self.shared.stop.is_stopped() {
@@ -148,7 +175,7 @@ impl Replica {
                 Some(Claim::None)
             };
             let Some(claim) = claim else { return };
-            primary::lead(&self, start, claim).await;
+            primary::lead(self, start, claim).await;
             needs_claim = true;
         }
     }
@@ -218,6 +245,7 @@ impl Replica {
     /// Gives the replica a new ID, and forgets its files.
     fn begin_anew(&self) {
         self.seal.lock().take();
+        self.condition.forget_files();
         if let Ok(fresh) = ReplicaFile::fresh() {
             self.file.replace(fresh);
             self.is_stored.set(false);
@@ -237,7 +265,7 @@ impl Replica {
         }
         let shelves = placement::shelves(options);
         let has_better = blocking(move || {
-            let has_failed = placement::has_failed(&directory, group);
+            let has_failed = placement::check(&directory, group).is_err();
             Ok(has_failed && placement::choose(&shelves, group)? != directory)
         });
         if has_better.await.unwrap_or(false) && is_learner() {
@@ -300,11 +328,8 @@ impl Replica {
                 following.stop();
             }
             let node = shared.options.node;
-            if let Some(group) = &group {
-                self.report_age(group.learners.contains(&node)).await;
-                if group.has_replica(node) {
-                    self.comparison.forget();
-                }
+            if group.as_ref().is_some_and(|group| group.has_replica(node)) {
+                self.comparison.forget();
             }
             let mut is_claiming = false;
             match group {
@@ -357,26 +382,14 @@ impl Replica {
         None
     }
 
-    /// Tells the members when a learner has last changed, so that the operator can choose among replicas.
-    async fn report_age(&self, is_learner: bool) {
-        let learners = &self.shared.cluster.learners;
-        if !is_learner {
-            learners.borrow_mut().remove(&self.group);
-        } else if !learners.borrow().contains_key(&self.group) {
-            let directory = self.directory();
-            let changed_ms = blocking(move || Ok(last_change_ms(&directory))).await;
-            learners
-                .borrow_mut()
-                .insert(self.group, changed_ms.unwrap_or_default());
-        }
-    }
-
     /// Returns true if this replica should request to become primary.
     fn may_claim(&self, group: &Group, heard: Instant) -> bool {
         let node = self.shared.options.node;
         let may_lead =
             group.may_lead(node, self.id()) || (is_broken(Rule::OnlyInSyncLeads) && group.has_replica(node));
         if !may_lead && group.in_sync.keys().eq([&node]) {
+            self.condition
+                .update(|report| report.failure = Some("it has lost its data".to_owned()));
             self.report(
                 "the only replica of a group that was in sync has lost its data; \
                  choose one with `filegridctl group force-primary`",
@@ -423,15 +436,17 @@ impl Replica {
         let room = Room::new(
             self.shared.options.low_water_bytes,
             self.shared.options.runner.bin_bytes(),
+            self.condition.clone(),
         );
         // Version 0.3 could not complete such a switch, and a relaxed log may have lost what the marks promise.
         let options = &self.shared.options;
         let may_update = options.runner.cluster_version() >= Level::V0_4 && !options.is_relaxed;
         let session = Session::new(
             &self.directory(),
+            self.shared.runner(),
             room,
             distrusted,
-            (seal, self.newer.clone()),
+            (seal, self.newer.clone(), self.condition.clone()),
             (
                 may_update,
                 greeting.features.iter().any(|feature| feature == MARKS),
@@ -446,7 +461,11 @@ impl Replica {
                 replica.shared.scrub_pace.as_ref(),
                 replica.shared.options.scrub_pause,
             );
-            let ended = session.serve(greeting, id, &heard, scrub).await;
+            let ended = session
+                .serve(greeting, id, &heard, scrub, async || {
+                    replica.shared.cluster.refresh().await
+                })
+                .await;
             replica.shared.cluster.reporter.note_end(replica.group, &ended);
             match ended {
                 Ended::Failure(error) if NewerChanges::is_cause_of(&error) => {

@@ -15,15 +15,16 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use filegrid_base::uring::AlignedBuf;
+use filegrid_store::blob_named;
 use filegrid_store::disk::{Access, DirEntry, Disk, DiskFile, DiskSpace, Fut, OpenHow};
 use filegrid_store::kv::{KvBatch, KvError, KvStore, RowChanges};
 use filegrid_tree::View;
 use futures::future::BoxFuture;
 
+use crate::disk_watch::{Operation, Subject};
 use crate::file_uses::{FileUse, ShardFiles, is_journaled};
 use crate::frame::{FileOp, Request, is_blob, is_zeros};
 use crate::lanes::Lanes;
-use crate::placement::is_disk_failure;
 use crate::replicator::{Acknowledgements, Replicator};
 
 pub(crate) struct ReplicatedDisk {
@@ -42,8 +43,28 @@ struct Outlet {
 
 struct ReplicatedFile {
     local: Rc<dyn DiskFile>,
-    remote: RemoteFile,
+    replicator: Arc<Replicator>,
+    subject: Subject,
+    /// `None` if the file is open only for reading.
+    remote: Option<RemoteFile>,
     is_durable: bool,
+}
+
+/// Returns what an operation means for the watch of the own disk.
+fn watched(op: &FileOp) -> (Operation, Subject) {
+    let operation = match op {
+        FileOp::Create(_) => Operation::CreateFile,
+        FileOp::CreateDir(_) => Operation::CreateDirectory,
+        FileOp::Rename(..) => Operation::Rename,
+        FileOp::Remove(_) => Operation::Remove,
+        FileOp::Write { is_durable: true, .. } => Operation::WriteLog,
+        FileOp::Write { .. } => Operation::Write,
+        FileOp::Allocate { .. } | FileOp::Truncate { .. } => Operation::Resize,
+        FileOp::SyncDir(_) => Operation::SyncDirectory,
+        FileOp::Sync(_) => Operation::Sync,
+    };
+    let is_blob = op.is_on_blob();
+    (operation, Subject { is_blob, file: 0 })
 }
 
 /// An open file as the other replicas have it.
@@ -71,7 +92,7 @@ impl Outlet {
     /// Runs an operation here, and on the other replicas if it has succeeded.
     async fn after<T>(&self, op: FileOp, local: impl Future<Output = io::Result<T>>) -> io::Result<T> {
         let (mut sent, finish) = (self.replicator.begin()?, self.replicator.track(&op));
-        let done = local.await;
+        let done = self.replicator.disk.run(watched(&op), local).await;
         if done.is_ok() {
             self.send(&mut sent, &Request::File(op), &[]);
             sent.wait().await?;
@@ -82,9 +103,9 @@ impl Outlet {
 
     /// Runs a sync here and on the other replicas at the same time.
     async fn beside(&self, op: FileOp, local: impl Future<Output = io::Result<()>>) -> io::Result<()> {
-        let (mut sent, request) = (self.replicator.begin()?, Request::File(op));
+        let (mut sent, kind, request) = (self.replicator.begin()?, watched(&op), Request::File(op));
         self.send(&mut sent, &request, &[]);
-        local.await?;
+        self.replicator.disk.run(kind, local).await?;
         self.send(&mut sent, &request, &[]);
         sent.wait().await
     }
@@ -138,34 +159,75 @@ impl ReplicatedDisk {
         let relative = path.strip_prefix(&self.replicator.root);
         Ok(relative.map_err(io::Error::other)?.to_owned())
     }
+
+    fn subject(&self, path: &Path) -> Subject {
+        Subject {
+            is_blob: path.strip_prefix(&self.replicator.root).is_ok_and(is_blob),
+            file: crc32fast::hash(path.as_os_str().as_encoded_bytes()),
+        }
+    }
+
+    /// Opens an existing file. A large blob that is missing may be on a backup.
+    async fn open_existing(
+        &self,
+        path: &Path,
+        how: OpenHow,
+        subject: Subject,
+    ) -> io::Result<Rc<dyn DiskFile>> {
+        let opened = self
+            .replicator
+            .disk
+            .run((Operation::Open, subject), self.local.open(path, how));
+        opened.await.inspect_err(|error| {
+            if subject.is_blob
+                && error.kind() == io::ErrorKind::NotFound
+                && let Some(blob) = path.file_name().and_then(|name| blob_named(name.to_str()?))
+            {
+                self.replicator.note_unopened(blob);
+            }
+        })
+    }
+
+    async fn open_to_write(&self, path: &Path, how: OpenHow) -> io::Result<(Rc<dyn DiskFile>, RemoteFile)> {
+        let relative = self.relative(path)?;
+        let file_use = match is_journaled(&relative) {
+            true if how.create_new => Some(self.outlet.files.begin_use(&relative)),
+            true => Some(self.outlet.take_over(&relative).await),
+            false => None,
+        };
+        let remote = RemoteFile {
+            outlet: Rc::clone(&self.outlet),
+            path: relative,
+            begun_count: Cell::new(0),
+            synced_count: Cell::new(0),
+            _use: file_use,
+        };
+        let local = if how.create_new {
+            self.outlet
+                .after(FileOp::Create(remote.begin()), self.local.open(path, how))
+                .await?
+        } else {
+            self.open_existing(path, how, self.subject(path)).await?
+        };
+        Ok((local, remote))
+    }
 }
 
 impl Disk for ReplicatedDisk {
     fn open<'a>(&'a self, path: &'a Path, how: OpenHow) -> Fut<'a, io::Result<Rc<dyn DiskFile>>> {
-        if how.access == Access::Read {
-            return self.local.open(path, how);
-        }
         Box::pin(async move {
-            let (open, path) = (self.local.open(path, how), self.relative(path)?);
-            let file_use = match is_journaled(&path) {
-                true if how.create_new => Some(self.outlet.files.begin_use(&path)),
-                true => Some(self.outlet.take_over(&path).await),
-                false => None,
-            };
-            let remote = RemoteFile {
-                outlet: Rc::clone(&self.outlet),
-                path,
-                begun_count: Cell::new(0),
-                synced_count: Cell::new(0),
-                _use: file_use,
-            };
-            let local = if how.create_new {
-                self.outlet.after(FileOp::Create(remote.begin()), open).await?
-            } else {
-                open.await?
+            let subject = self.subject(path);
+            let (local, remote) = match how.access {
+                Access::Read => (self.open_existing(path, how, subject).await?, None),
+                Access::ReadWrite => self
+                    .open_to_write(path, how)
+                    .await
+                    .map(|(local, remote)| (local, Some(remote)))?,
             };
             Ok(Rc::new(ReplicatedFile {
                 local,
+                replicator: Arc::clone(&self.replicator),
+                subject,
                 remote,
                 is_durable: how.dsync,
             }) as Rc<dyn DiskFile>)
@@ -213,7 +275,11 @@ impl Disk for ReplicatedDisk {
     }
 
     fn list<'a>(&'a self, path: &'a Path) -> Fut<'a, io::Result<Vec<DirEntry>>> {
-        self.local.list(path)
+        Box::pin(
+            self.replicator
+                .disk
+                .run((Operation::List, self.subject(path)), self.local.list(path)),
+        )
     }
 
     /// Returns the space of the fullest replica. Without that one, new files would be on one disk.
@@ -257,38 +323,62 @@ impl Disk for ReplicatedDisk {
     }
 }
 
+impl ReplicatedFile {
+    fn remote(&self) -> io::Result<&RemoteFile> {
+        self.remote
+            .as_ref()
+            .ok_or_else(|| io::Error::other("the file is open only for reading"))
+    }
+
+    fn resize<'a>(
+        &'a self,
+        op: impl FnOnce(PathBuf) -> FileOp,
+        local: Fut<'a, io::Result<()>>,
+    ) -> Fut<'a, io::Result<()>> {
+        match self.remote() {
+            Ok(remote) => Box::pin(remote.outlet.after(op(remote.begin()), local)),
+            Err(error) => Box::pin(async { Err(error) }),
+        }
+    }
+}
+
 impl DiskFile for ReplicatedFile {
     fn is_removed(&self) -> bool {
         self.local.is_removed()
     }
 
     fn read_at(&self, buffer: AlignedBuf, offset: u64) -> Fut<'_, (io::Result<usize>, AlignedBuf)> {
-        self.local.read_at(buffer, offset)
+        Box::pin(async move {
+            let watched = self.replicator.disk.begin(Operation::Read, self.subject);
+            let (read, buffer) = self.local.read_at(buffer, offset).await;
+            watched.end(read.as_ref().err());
+            (read, buffer)
+        })
     }
 
     fn write_at(&self, buffer: AlignedBuf, offset: u64) -> Fut<'_, (io::Result<()>, AlignedBuf)> {
         Box::pin(async move {
-            let outlet = &self.remote.outlet;
-            let mut sent = match outlet.replicator.begin() {
-                Ok(sent) => sent,
-                Err(error) => return (Err(error), buffer),
+            let (remote, mut sent) = match (self.remote(), self.replicator.begin()) {
+                (Ok(remote), Ok(sent)) => (remote, sent),
+                (Err(error), _) | (_, Err(error)) => return (Err(error), buffer),
             };
+            let outlet = &remote.outlet;
             // Until the first batch of a segment is written, its header hides that later ones are.
-            let _use = (self.is_durable && offset == 0).then(|| outlet.files.begin_use(&self.remote.path));
+            let _use = (self.is_durable && offset == 0).then(|| outlet.files.begin_use(&remote.path));
             let op = FileOp::Write {
-                path: self.remote.begin(),
+                path: remote.begin(),
                 offset,
                 length: buffer.len(),
                 is_durable: self.is_durable,
             };
+            let (operation, subject) = watched(&op);
             let (finish, request) = (outlet.replicator.track(&op), Request::File(op));
             let payload_bytes = if is_zeros(&buffer) { 0 } else { buffer.len() };
             outlet.send(&mut sent, &request, buffer.split_at(payload_bytes).0);
+            let watched = self.replicator.disk.begin(operation, subject);
             let (written, buffer) = self.local.write_at(buffer, offset).await;
-            if let Err(error) = &written {
-                if self.is_durable && is_disk_failure(error) {
-                    outlet.replicator.has_failed_write.store(true, Ordering::Release);
-                }
+            watched.end(written.as_ref().err());
+            if written.is_err() {
                 return (written, buffer);
             }
             outlet.send(&mut sent, &request, buffer.split_at(payload_bytes).0);
@@ -298,23 +388,26 @@ impl DiskFile for ReplicatedFile {
 
     fn sync_data(&self) -> Fut<'_, io::Result<()>> {
         Box::pin(async move {
-            let (op, count) = (FileOp::Sync(self.remote.begin()), self.remote.begun_count.get());
-            self.remote.outlet.beside(op, self.local.sync_data()).await?;
-            self.remote.synced_count.set(count);
+            let remote = self.remote()?;
+            let (op, count) = (FileOp::Sync(remote.begin()), remote.begun_count.get());
+            remote.outlet.beside(op, self.local.sync_data()).await?;
+            remote.synced_count.set(count);
             Ok(())
         })
     }
 
     fn allocate(&self, offset: u64, length: u64) -> Fut<'_, io::Result<()>> {
-        let path = self.remote.begin();
-        let op = FileOp::Allocate { path, offset, length };
-        Box::pin(self.remote.outlet.after(op, self.local.allocate(offset, length)))
+        self.resize(
+            |path| FileOp::Allocate { path, offset, length },
+            self.local.allocate(offset, length),
+        )
     }
 
     fn truncate(&self, length: u64) -> Fut<'_, io::Result<()>> {
-        let path = self.remote.begin();
-        let op = FileOp::Truncate { path, length };
-        Box::pin(self.remote.outlet.after(op, self.local.truncate(length)))
+        self.resize(
+            |path| FileOp::Truncate { path, length },
+            self.local.truncate(length),
+        )
     }
 
     fn try_read_cached(&self, buffer: &mut [u8], offset: u64) -> Option<usize> {

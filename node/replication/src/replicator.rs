@@ -10,16 +10,17 @@ use std::time::Instant;
 use bytes::Bytes;
 use filegrid_base::primary::Primary;
 use filegrid_store::kv::{KvBatch, KvError, KvStore};
-use filegrid_tree::View;
+use filegrid_tree::{BlobId, View};
 use futures::future::{BoxFuture, join_all};
 use parking_lot::{Mutex, RwLock};
 
 use crate::ReplicaOptions;
+use crate::disk_watch::DiskWatch;
 use crate::file_uses::FileUses;
 use crate::frame::{Feature, FileOp, Request, put_row};
 use crate::journal::{Journal, Mark, Since, names_of};
 use crate::lanes::Lanes;
-use crate::limits::LEASE;
+use crate::limits::{DISTRUSTED_MAX_COUNT, LEASE};
 use crate::link::{Link, Phase, Queues};
 use crate::pending::Awaited;
 use crate::rules::Rule;
@@ -34,8 +35,10 @@ pub(crate) struct Replicator {
     pub is_relaxed: bool,
     /// True if the group has other replicas.
     pub has_others: AtomicBool,
-    /// True once the own disk has failed a durable write of a log.
-    pub has_failed_write: AtomicBool,
+    /// Operations on the own disk.
+    pub disk: DiskWatch,
+    /// Large blobs that readers have not found.
+    unopened: Mutex<BTreeSet<BlobId>>,
     /// True if the lease alone lets the primary serve a request.
     trusts_lease: bool,
     /// Links by node. A broken one stays, and the store waits, until its replica cannot become primary.
@@ -110,7 +113,8 @@ impl Replicator {
             root: root.to_owned(),
             is_relaxed: options.is_relaxed,
             has_others: AtomicBool::new(false),
-            has_failed_write: AtomicBool::new(false),
+            disk: DiskWatch::default(),
+            unopened: Mutex::default(),
             trusts_lease: options.trusts_lease,
             links: Mutex::default(),
             last_link: AtomicU64::new(0),
@@ -326,6 +330,32 @@ impl Replicator {
             with_lanes.map(|(node, link)| (*node, link.number)).collect(),
             links.values().all(is_served) && !self.has_ended.load(Ordering::Acquire),
         )
+    }
+
+    /// Returns the links of the current replicas that offer a feature.
+    pub(crate) fn live_links(&self, feature: Feature) -> Vec<(u64, u64)> {
+        let links = self.links.lock();
+        let live = links
+            .iter()
+            .filter(|(_, link)| matches!(link.phase, Phase::Live) && link.offers(feature));
+        live.map(|(node, link)| (*node, link.number)).collect()
+    }
+
+    /// Lets no wait so far count against a backup, since the own disk is as slow.
+    pub(crate) fn excuse_backups(&self) {
+        self.links.lock().values_mut().for_each(Link::excuse);
+    }
+
+    /// Notes a large blob that a reader has not found. Its file may just have been deleted.
+    pub(crate) fn note_unopened(&self, blob: BlobId) {
+        let mut unopened = self.unopened.lock();
+        if unopened.len() < DISTRUSTED_MAX_COUNT {
+            unopened.insert(blob);
+        }
+    }
+
+    pub(crate) fn take_unopened(&self) -> Vec<BlobId> {
+        Vec::from_iter(std::mem::take(&mut *self.unopened.lock()))
     }
 
     /// Returns true if a node has reported that its clock differs from that of most members.

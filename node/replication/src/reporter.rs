@@ -14,6 +14,7 @@ use tokio::time::timeout;
 
 use crate::ReplicaOptions;
 use crate::backup::Ended;
+use crate::condition::Condition;
 use crate::limits::{CAUSE_MAX_BYTES, REPORTED_ASSOCIATIONS_COUNT, SPACE_INTERVAL};
 use crate::position::NewerChanges;
 use crate::progress::CatchUpProgress;
@@ -41,6 +42,8 @@ pub(crate) struct Reporter {
     /// Other replicas of these groups, by group and node.
     peers: RefCell<BTreeMap<(u64, u64), Weak<CatchUpProgress>>>,
     refusals: RefCell<BTreeMap<u64, Obstacle>>,
+    /// Replicas of this node, by group.
+    replicas: RefCell<BTreeMap<u64, Condition>>,
 }
 
 impl Reporter {
@@ -52,6 +55,11 @@ impl Reporter {
             },
             ..Self::default()
         }
+    }
+
+    /// Returns the condition of a replica, which is reported from now on.
+    pub(crate) fn add_replica(&self, group: u64) -> Condition {
+        self.replicas.borrow_mut().entry(group).or_default().clone()
     }
 
     /// Reports the size of a group until [`Self::forget_primary`].
@@ -93,8 +101,19 @@ impl Reporter {
         self.sites.borrow_mut().extend(overview.sites.clone());
     }
 
-    /// Returns the request that follows the overview `last`.
-    pub(crate) fn report(&self, learners: LearnerTimes, last: &Overview) -> NodeReport {
+    /// Returns the request of a node that follows the overview `last`.
+    pub(crate) fn report(&self, node: u64, last: &Overview) -> NodeReport {
+        let conditions = self.replicas.borrow();
+        let replicas: BTreeMap<_, _> = conditions
+            .iter()
+            .map(|(group, condition)| (*group, condition.report()))
+            .collect();
+        let learning = last
+            .groups
+            .values()
+            .filter(|group| group.learners.contains(&node));
+        let changed_ms = |group: u64| replicas.get(&group)?.copy?.changed_ms;
+        let learners: LearnerTimes = learning.map(|group| (group.id, changed_ms(group.id))).collect();
         let (served, mut peers) = (self.served.borrow(), self.peers.borrow_mut());
         peers.retain(|_, progress| progress.strong_count() > 0);
         let measured = served
@@ -121,6 +140,7 @@ impl Reporter {
             learners,
             refusals: refusals.clone(),
             served,
+            replicas,
         }
     }
 
@@ -193,7 +213,7 @@ fn obstacle_of(error: &io::Error) -> Obstacle {
 }
 
 /// Returns the text of an error for a report.
-pub(crate) fn cause_of(error: &io::Error) -> String {
+pub(crate) fn cause_of(error: &impl ToString) -> String {
     let mut cause = error.to_string();
     cause.truncate(cause.floor_char_boundary(CAUSE_MAX_BYTES));
     cause

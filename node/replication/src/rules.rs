@@ -34,6 +34,10 @@ pub(crate) enum Rule {
     NameOpenFiles,
     /// 18: on a lane, a sync follows the earlier writes of its file.
     SyncCoversWrites,
+    /// 19: a primary whose disk does not work gives way.
+    GiveWay,
+    /// 20: a replica knows which blobs it lacks.
+    CountMissingFiles,
 }
 
 /// Connection of the primary to another replica.
@@ -58,12 +62,20 @@ pub(crate) struct PeerView {
     pub blocked: Duration,
     /// True if the clock of its node differs from that of most members.
     pub has_wrong_clock: bool,
+    /// True if it lacks no blob that this primary has. A replica of version 0.4 is taken to be whole.
+    pub is_whole: bool,
+    /// True if it has given way a short time ago.
+    pub has_sick_disk: bool,
+    /// True if its disk has just stored a probe. Only a primary whose own disk does not work asks for that.
+    pub is_probed: bool,
 }
 
 /// Everything that a primary decides by.
 pub(crate) struct Situation<'a> {
     pub overview: &'a Overview,
     pub group: &'a Group,
+    /// True if the primary lacks no blob that another replica could give it.
+    pub is_whole: bool,
     pub peers: BTreeMap<u64, PeerView>,
 }
 
@@ -92,6 +104,22 @@ impl Situation<'_> {
     fn is_away(&self, node: u64, time: Duration) -> bool {
         let peer = self.peers.get(&node);
         peer.is_some_and(|peer| peer.contact == Contact::Down && peer.age >= time)
+    }
+
+    fn is_whole(&self, node: u64) -> bool {
+        self.peers.get(&node).map_or(self.is_whole, |peer| peer.is_whole)
+    }
+
+    fn has_sick_disk(&self, node: u64) -> bool {
+        self.peers.get(&node).is_some_and(|peer| peer.has_sick_disk)
+    }
+
+    /// Returns true if a learner is on a node that runs, so that it may be in sync soon.
+    pub(crate) fn has_running_learner(&self) -> bool {
+        self.group
+            .learners
+            .iter()
+            .any(|node| self.overview.running.contains(node))
     }
 
     fn is_drained(&self, node: u64) -> bool {
@@ -157,8 +185,11 @@ impl Situation<'_> {
 
     /// Returns a node whose replica is no longer needed. It is never that of the primary.
     fn surplus(&self) -> Option<u64> {
-        let (group, is_complete) = (self.group, self.staying().len() >= self.wanted());
-        let redundant = self.redundant();
+        let (group, staying) = (self.group, self.staying());
+        // A replica that would be dropped may have the last copy of a blob.
+        let are_whole = staying.iter().all(|node| self.is_whole(*node));
+        let is_complete = are_whole && staying.len() >= self.wanted();
+        let redundant = self.redundant().filter(|_| are_whole);
         let is_surplus = |node: &u64| match (group.in_sync.contains_key(node), self.is_leaving(*node)) {
             // After a transfer, the old primary is the quickest way back to two copies.
             (false, true) => is_complete || self.is_away(*node, LEARNER_SILENCE_MAX),
@@ -220,14 +251,29 @@ impl Situation<'_> {
 
     /// Returns the best replica that can become primary now.
     pub(crate) fn successor(&self) -> Option<u64> {
+        self.best_successor(|_| true)
+    }
+
+    /// Returns the best of those whose disks work.
+    ///
+    /// A probe does not try each kind of operation. So one that has given way a short time ago only replaces a primary
+    /// that `is_stalled`, or two disks that fail alike would pass the role back and forth.
+    pub(crate) fn healthy_successor(&self, is_stalled: bool) -> Option<u64> {
+        self.best_successor(|peer| peer.is_probed && (is_stalled || !peer.has_sick_disk))
+    }
+
+    fn best_successor(&self, is_fit: impl Fn(&PeerView) -> bool) -> Option<u64> {
         let is_ready = |node: &u64| {
             self.group.in_sync.contains_key(node)
+                && self.peers.get(node).is_some_and(&is_fit)
                 && matches!(self.contact(*node), Contact::Up | Contact::Current(_))
         };
         let ready = self.others().filter(is_ready);
         ready.min_by_key(|node| {
             (
                 self.is_drained(*node),
+                self.has_sick_disk(*node),
+                !self.is_whole(*node),
                 *node != self.group.id,
                 self.is_moving_away(*node),
             )
@@ -238,9 +284,11 @@ impl Situation<'_> {
     ///
     /// Its node is drained, its replica is to be dropped, or the creator of the group is back. In the last two cases
     /// the successor must have been current for `return_delay`, and have the right time: other nodes would refuse
-    /// its tokens.
+    /// its tokens. A planned change also waits for a successor that is whole, and whose disk is not sick.
     pub(crate) fn should_transfer(&self, return_delay: Duration) -> bool {
-        let Some(successor) = self.successor().filter(|node| !self.is_drained(*node)) else {
+        let is_fit =
+            |node: &u64| !self.is_drained(*node) && self.is_whole(*node) && !self.has_sick_disk(*node);
+        let Some(successor) = self.successor().filter(is_fit) else {
             return false;
         };
         let is_steady = |peer: &PeerView| {

@@ -17,8 +17,9 @@ use tokio::time::sleep;
 use crate::backup::Session;
 use crate::catch_up::Pace;
 use crate::connection::LinkRef;
-use crate::file_ops::{Files, list};
+use crate::file_ops::Files;
 use crate::frame::{Request, RowRange, invalid, scan_rows};
+use crate::inventory::log_directories;
 use crate::limits::{
     CHECKED_ROWS_BYTES, CHECKED_ROWS_TIMEOUT, CHUNK_BYTES, SCRUB_DELAY, SCRUB_PAUSE, SCRUB_STEP_COUNT,
 };
@@ -85,9 +86,7 @@ pub(crate) async fn check_blobs(
 ) -> io::Result<Infallible> {
     sleep(SCRUB_DELAY).await;
     let root = session.root.clone();
-    let mut logs = blocking(move || list(&root)).await?.1;
-    logs.retain(|name| name.starts_with("shard-"));
-    let mut logs: Vec<_> = logs.iter().map(|name| session.root.join(name)).collect();
+    let mut logs = blocking(move || log_directories(&root)).await?;
     let stored = read_tree(session, |view| Kind::ScrubCursor.get(view, &[])).await??;
     let mut first = stored.and_then(|id| id.try_into().ok()).map_or(FIRST, Id);
     loop {

@@ -86,6 +86,11 @@ impl Staging {
         !*self.distrusted.lock().entry(file).or_insert(false)
     }
 
+    /// Forgets that a catch-up has tried to copy a file.
+    pub(crate) fn trust(&self, file: &(String, u64)) {
+        self.distrusted.lock().remove(file);
+    }
+
     /// Returns the names of the damaged files that no catch-up has copied.
     fn distrusted_names(&self) -> HashSet<String> {
         let distrusted = self.distrusted.lock();

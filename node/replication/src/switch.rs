@@ -56,6 +56,7 @@ fn replace_files(root: &Path, removed: &[PathBuf], are_staged: bool) -> io::Resu
     }
     // The segments that the copy of a former primary needs are about to be recycled.
     ignore_missing(fs::remove_file(root.join("tree.copy")))?;
+    crate::room::clear_mark(root)?;
     if !are_staged && fs::exists(&root.join(NEXT_TREE))? {
         ignore_missing(fs::remove_file(damage_mark(&root.join("tree"))))?;
         ignore_missing(fs::rename(root.join("tree"), root.join(OLD_TREE)))?;
@@ -70,6 +71,11 @@ fn replace_files(root: &Path, removed: &[PathBuf], are_staged: bool) -> io::Resu
         fs::remove_file(root.join(SWITCH))?;
     }
     fs::sync_dir(&root.join(NEXT))
+}
+
+/// Returns true if a switch has begun whose files may not be in place.
+pub(crate) fn has_begun(root: &Path) -> io::Result<bool> {
+    Ok(fs::exists(&root.join(SWITCH))? || fs::exists(&root.join(UPDATE))?)
 }
 
 /// Returns the path for which the file with a name in `next/files` is staged.

@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use filegrid_base::primary::Primary;
 use filegrid_common::registry::Registry;
@@ -42,7 +42,8 @@ pub struct Term {
 #[derive(Default)]
 pub(crate) struct Progress {
     pub is_refused: AtomicBool,
-    pub has_lost: AtomicBool,
+    /// Last sequences of the recovered logs, if they lack changes that the cluster has.
+    pub lost_at: OnceLock<Vec<u64>>,
     pub is_recovered: AtomicBool,
 }
 
@@ -90,16 +91,18 @@ impl Term {
         Err("the group has other replicas".to_owned())
     }
 
-    /// Reports that the logs lack changes that the cluster has.
+    /// Reports that the logs end at `sequences`, before changes that the cluster has.
+    ///
+    /// Without logs these are empty.
     ///
     /// # Errors
     ///
     /// If another replica may have them, which a catch-up would overwrite.
-    pub fn note_loss(&self) -> Result<(), String> {
+    pub fn note_loss(&self, sequences: Vec<u64>) -> Result<(), String> {
         if !self.has_others {
             return Ok(());
         }
-        self.progress.has_lost.store(true, Ordering::Release);
+        let _ = self.progress.lost_at.set(sequences);
         Err("this replica has lost changes, so a backup must continue; \
              without one, choose a replica with `filegridctl group force-primary`"
             .to_owned())

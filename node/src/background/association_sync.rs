@@ -54,7 +54,10 @@ async fn process(
             result = Err(Error::moving());
             continue;
         }
-        if association.retired {
+        if association.retired && shard.context.registry.removal_hold(key).is_some() {
+            // The hold may end without a change of the registry.
+            result = Err(Error::moving());
+        } else if association.retired {
             delete(shard, key, *log, committer).await?;
         } else if !rooted.contains(&key) {
             committer.ensure_root(key).await?;

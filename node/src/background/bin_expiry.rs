@@ -138,6 +138,9 @@ impl BinExpiry<'_> {
         for association in self.associations() {
             Slice::begin(Party::Association(association)).await;
             let days = self.registry.user_limits(association, None).bin.days;
+            if self.registry.removal_hold(association).is_some() {
+                continue;
+            }
             if days > 0 {
                 let until = trusted_clock::now().minus_ms(i64::from(days) * DAY_MS);
                 self.store.expire_bin(association, until).await?;

@@ -46,7 +46,10 @@ pub(super) async fn tidy_events(shard: &Background) -> Result<(), Error> {
             while !associations.is_empty() {
                 for association in associations.clone() {
                     let _slice = Slice::begin(Party::Association(association)).await;
-                    let history = registry.history_limits(association);
+                    let mut history = registry.history_limits(association);
+                    if shard.context.registry.removal_hold(association).is_some() {
+                        (history.days, history.max_bytes) = (u32::MAX, u64::MAX);
+                    }
                     let retention = EventRetention {
                         now_ms: now.earliest_ms(),
                         history: limit(history.days, history.max_bytes),
@@ -92,12 +95,14 @@ pub(super) async fn end_resumable_uploads(shard: &Background) -> Result<(), Erro
     let step = async || {
         let registry = shard.context.registry.current();
         let oldest_ms = trusted_clock::now().minus_ms(keep_ms).earliest_ms();
+        let may_remove = |association| shard.context.registry.removal_hold(association).is_none();
         let is_over = |(association, account): &(AssociationId, u64), interrupted_ms: i64| {
             let account = registry.account(*association, *account);
-            interrupted_ms <= oldest_ms || account.is_none()
+            interrupted_ms <= oldest_ms || (account.is_none() && may_remove(*association))
         };
         let mut done = Ok(());
-        let is_deleted = |upload: &ResourceFacts| is_creator_deleted(&registry, upload);
+        let is_deleted =
+            |upload: &ResourceFacts| is_creator_deleted(&registry, upload) && may_remove(upload.association);
         for ((_, committer), cursor) in shard.committers.iter().zip(&mut cursors) {
             done = done.and(committer.end_uploads(&is_over).await);
             done = done.and(committer.end_hopeless_uploads(cursor, &is_deleted).await);

@@ -318,6 +318,14 @@ impl Runner for Nodes {
         self.groups.lock().get(&own).map_or(0, Node::bin_bytes)
     }
 
+    fn export_holds(&self) -> Option<Vec<u8>> {
+        self.context.registry.export_holds()
+    }
+
+    fn import_holds(&self, holds: &[u8]) -> std::io::Result<()> {
+        self.context.registry.import_holds(holds)
+    }
+
     fn fail(&self, error: String) {
         self.failure.lock().get_or_insert(error);
         let _ = self.changed.send(());

@@ -54,7 +54,8 @@ pub(super) fn create_context(
     let (registry, secrets, login) = (process.registry, process.secrets, process.login);
     let (role, term) = (&seat.role, seat.role.term());
     let is_without_logs = !matches!(role, Role::Front) && data_dir::is_without_logs(&config, state.logs);
-    term.filter(|_| is_without_logs).map_or(Ok(()), Term::note_loss)?;
+    term.filter(|_| is_without_logs)
+        .map_or(Ok(()), |term| term.note_loss(Vec::new()))?;
     let cluster = start_metadata_client(
         &config,
         (&state, term),

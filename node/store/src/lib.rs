@@ -143,8 +143,8 @@ pub use self::ship_progress::ShipProgress;
 pub use self::staged_content::{StagedContent, StagedFiles, VersionRange, WantedFile, content_of};
 pub use self::start_numbers::StartNumbers;
 pub use self::stored_blobs::{
-    BLOB_KEYS, InlineRecord, POSITION_KEYS, StoredBlob, blobs_after, extents_of, large_blob_of_row,
-    large_blob_path, latest_start, may_have_live_bytes,
+    BLOB_KEYS, InlineRecord, POSITION_KEYS, StoredBlob, blobs_after, extents_of, has_blob_row,
+    large_blob_of_row, large_blob_path, latest_start, may_have_live_bytes,
 };
 pub use self::usage::{
     AccountQuota, AssociationUsage, Quota, QuotaCheck, QuotaExceeded, QuotaLimit, QuotaOwner, Usage,

@@ -9,13 +9,15 @@ use filegrid_journal::codec::records;
 use filegrid_tree::View;
 use serde::{Deserialize, Serialize};
 
-use crate::StoredFiles;
 use crate::committer::applied_position;
 use crate::limits::LINEAGE_SEQUENCES_MAX_COUNT;
 use crate::log::{BATCH_HEADER_BYTES, BatchHeader, RecordKind};
+use crate::{StoredFiles, record_payload};
 
 /// Greatest number of starts in a lineage.
 const STARTS_MAX_COUNT: usize = 64;
+/// Batches that the search for the last change reads. Jobs and compaction write batches without one.
+const SEARCHED_BATCHES_MAX_COUNT: usize = 20_000;
 
 /// A start of a primary that has served clients.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -132,33 +134,53 @@ impl LogTail {
     /// Reads the last intact batch in the segments of a log. Blocks.
     #[must_use]
     pub fn read(files: &dyn StoredFiles, segments: impl Iterator<Item = PathBuf>) -> Self {
-        let with_generation = |path: PathBuf| Some((read_header(files, &path, 0)?.generation, path));
-        let mut segments: Vec<_> = segments.filter_map(with_generation).collect();
-        segments.sort_unstable();
-        let mut newest_first = segments.iter().rev();
-        let tail = newest_first.find_map(|(generation, path)| Self::of_segment(files, path, *generation));
+        let tail = batches_from_end(files, segments).next().map(|(header, batch)| {
+            let sequences = records::<RecordKind>(&batch).filter_map(|record| Some(record.ok()?.1.sequence));
+            Self {
+                end: sequences.fold(header.base, u64::max),
+                confirmed: header.mark,
+            }
+        });
         tail.unwrap_or_default()
     }
 
-    fn of_segment(files: &dyn StoredFiles, path: &Path, generation: u64) -> Option<Self> {
-        let (size, mut offset, mut headers) = (files.size(path).ok()?, 0, Vec::new());
-        while let Some(header) = read_header(files, path, offset)
+    /// Returns the time of the last change in the segments of a log, in Unix milliseconds. Blocks.
+    ///
+    /// `None` if the last batches contain no change.
+    #[must_use]
+    pub fn last_change_ms(files: &dyn StoredFiles, segments: impl Iterator<Item = PathBuf>) -> Option<i64> {
+        let mut batches = batches_from_end(files, segments).take(SEARCHED_BATCHES_MAX_COUNT);
+        batches.find_map(|(_, batch)| {
+            let all = records::<RecordKind>(&batch).filter_map(|record| Some(record.ok()?.1));
+            let last = all.filter(|record| record.kind == RecordKind::Change).last()?;
+            Some(record_payload::decode(last.payload)?.change.time)
+        })
+    }
+}
+
+/// Returns the intact batches in the segments of a log, the newest first.
+fn batches_from_end(
+    files: &dyn StoredFiles,
+    segments: impl Iterator<Item = PathBuf>,
+) -> impl Iterator<Item = (BatchHeader, Vec<u8>)> {
+    let with_generation = |path: PathBuf| Some((read_header(files, &path, 0)?.generation, path));
+    let mut segments: Vec<_> = segments.filter_map(with_generation).collect();
+    segments.sort_unstable();
+    segments.into_iter().rev().flat_map(move |(generation, path)| {
+        let (size, mut offset, mut headers) = (files.size(&path).unwrap_or(0), 0, Vec::new());
+        while let Some(header) = read_header(files, &path, offset)
             && header.generation == generation
             && offset + u64::from(header.length) <= size
         {
             offset += u64::from(header.padded());
             headers.push(header);
         }
-        headers.iter().rev().find_map(|header| {
+        headers.into_iter().rev().filter_map(move |header| {
             let mut batch = vec![0; header.length as usize];
-            files.read_at(path, &mut batch, header.offset.into()).ok()?;
-            let sequences = records::<RecordKind>(&batch).filter_map(|record| Some(record.ok()?.1.sequence));
-            header.matches(&batch).then(|| Self {
-                end: sequences.fold(header.base, u64::max),
-                confirmed: header.mark,
-            })
+            files.read_at(&path, &mut batch, header.offset.into()).ok()?;
+            header.matches(&batch).then_some((header, batch))
         })
-    }
+    })
 }
 
 fn read_header(files: &dyn StoredFiles, path: &Path, offset: u64) -> Option<BatchHeader> {

@@ -167,6 +167,15 @@ pub fn blobs_after(
     Ok((blobs, last))
 }
 
+/// Returns true if the index has a row for a blob.
+///
+/// # Errors
+///
+/// If the tree cannot be read.
+pub fn has_blob_row(view: &dyn View, blob: BlobId) -> Result<bool, StoreError> {
+    Ok(view.get(&blob_index::key(blob), &mut |_| ())?)
+}
+
 /// Returns the ranges that a file has of a large blob. That of an unfinished upload has none.
 #[must_use]
 pub fn extents_of(view: &dyn View, blob: BlobId) -> Option<Vec<Extent>> {

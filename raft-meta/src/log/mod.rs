@@ -17,12 +17,14 @@ mod writer;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use filegrid_journal::BLOCK_BYTES;
 use filegrid_journal::codec::{RECORD_HEADER_BYTES, RecordLocation, verify_record};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::mpsc::UnboundedSender;
+use tokio::time::Instant;
 
 use self::index::{Found, Index};
 use self::record::{Entry, EntryId, RecordKind, State, Vote};
@@ -77,6 +79,8 @@ struct Shared {
     index: Mutex<Index>,
     segments: Mutex<BTreeMap<u32, Segment>>,
     segment_bytes: u32,
+    /// Number of appends that wait for the disk, and the time of the last progress.
+    waiting: Mutex<Option<(usize, Instant)>>,
 }
 
 impl Shared {
@@ -85,6 +89,7 @@ impl Shared {
             index: Mutex::new(index),
             segments: Mutex::new(BTreeMap::new()),
             segment_bytes,
+            waiting: Mutex::default(),
         }
     }
 
@@ -124,7 +129,24 @@ impl Log {
                 return Err(LogError::Gap { expected, found });
             }
         }
-        self.send(&index, Job::Append(entries, done))
+        let shared = Arc::clone(&self.shared);
+        shared.waiting.lock().get_or_insert_with(|| (0, Instant::now())).0 += 1;
+        let done = move |result| {
+            let mut waiting = shared.waiting.lock();
+            *waiting = waiting
+                .filter(|(count, _)| *count > 1)
+                .map(|(count, _)| (count - 1, Instant::now()));
+            drop(waiting);
+            done(result);
+        };
+        self.send(&index, Job::Append(entries, Box::new(done)))
+    }
+
+    /// Returns the time for which appends have waited for the disk without any progress.
+    #[must_use]
+    pub fn wait_time(&self) -> Duration {
+        let waiting = *self.shared.waiting.lock();
+        waiting.map_or(Duration::ZERO, |(_, since)| since.elapsed())
     }
 
     /// Removes the entries from an index on. The removal is durable as soon as any later write is.

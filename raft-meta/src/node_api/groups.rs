@@ -16,7 +16,9 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 pub use self::layout::{Improvement, Layout, Overlap, SharedDomain};
-pub use self::report::{CatchUp, LearnerTimes, NodeReport, Obstacle, ServedGroup, Site};
+pub use self::report::{
+    CatchUp, LearnerTimes, NodeReport, Obstacle, ReplicaReport, ServedGroup, Site, StoredCopy,
+};
 use self::requests::RecentRequests;
 use super::{NodeService, member_level};
 use crate::raft::Client;
@@ -62,6 +64,9 @@ pub struct Overview {
     /// Bytes of the largest associations of each group. Only operators get them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub association_bytes: BTreeMap<AssociationId, u64>,
+    /// Reports of the replicas on running nodes, by group and node. Only operators get them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub replicas: BTreeMap<u64, BTreeMap<u64, ReplicaReport>>,
 }
 
 impl Overview {
@@ -93,10 +98,44 @@ impl Overview {
         nodes.filter(|node| self.running.contains(node)).count()
     }
 
-    /// Returns true if the node of a group's primary runs.
+    /// Returns the report of a replica; `None` if its node is down, or it or the leader has version 0.4.
+    #[must_use]
+    pub fn report_of(&self, group: u64, node: u64) -> Option<&ReplicaReport> {
+        self.replicas.get(&group)?.get(&node)
+    }
+
+    /// Returns true if the node of a group's primary runs, and has not failed to serve the group.
     #[must_use]
     pub fn has_primary(&self, group: &Group) -> bool {
-        self.running.contains(&group.primary)
+        let report = self.report_of(group.id, group.primary);
+        self.running.contains(&group.primary) && report.is_none_or(|report| report.failure.is_none())
+    }
+
+    /// Returns a running node whose replica has all confirmed changes of a group, and is able to serve.
+    #[must_use]
+    pub fn able_replica(&self, group: &Group) -> Option<u64> {
+        let is_able = |node: &u64| {
+            let report = self.report_of(group.id, *node);
+            self.running.contains(node)
+                && report.is_none_or(|report| report.failure.is_none() && !report.is_partial())
+        };
+        let has_lost = self
+            .report_of(group.id, group.primary)
+            .is_some_and(|report| report.has_lost);
+        let mut in_sync = group.in_sync.keys().copied();
+        in_sync
+            .find(is_able)
+            .filter(|_| group.is_confirmed() && !has_lost)
+    }
+
+    /// Returns the running node with the newest complete copy of a group that nobody serves, and that copy.
+    #[must_use]
+    pub fn newest_copy(&self, group: &Group) -> Option<(u64, StoredCopy)> {
+        let copies = group
+            .nodes()
+            .filter_map(|node| Some((node, self.report_of(group.id, node)?.copy?)));
+        let complete = copies.filter(|(_, copy)| copy.is_complete);
+        complete.max_by_key(|(node, copy)| (copy.changes, *node == group.primary))
     }
 
     /// Returns true if the operator removes a node, or has removed it.

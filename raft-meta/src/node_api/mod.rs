@@ -23,7 +23,7 @@ mod tree_rows;
 pub use self::change_id::{BadChangeId, ChangeId};
 pub use self::groups::{
     CatchUp, Improvement, Layout, LearnerTimes, NodeReport, Obstacle, Overlap, Overview, READ_OVERVIEW,
-    ServedGroup, SharedDomain, Site, member_without_groups,
+    ReplicaReport, ServedGroup, SharedDomain, Site, StoredCopy, member_without_groups,
 };
 pub(crate) use self::levels::member_level;
 pub use self::levels::{ClusterLevels, ProcessLevel, check_raise, check_version, report_level};

@@ -35,6 +35,8 @@ pub struct MemberState {
     pub address: String,
     /// What it does.
     pub activity: Activity,
+    /// What is wrong with its disk.
+    pub disk_fault: Option<String>,
 }
 
 /// State of the whole cluster.
@@ -94,6 +96,9 @@ impl Survey {
             id: member.id,
             address: member.address.clone(),
             activity: activity(member.id),
+            disk_fault: replies
+                .get(&member.id)
+                .and_then(|(_, own)| own.disk_fault.clone()),
         });
         let voters = view.members.iter().filter(|member| member.voter);
         Self {

@@ -1,6 +1,7 @@
 //! A running member.
 
-use std::sync::atomic::AtomicU64;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -25,7 +26,7 @@ use super::rpc_handler::RaftHandler;
 use super::split_transport::SplitTransport;
 use super::status::Status;
 use super::type_config::{Commands, Raft, addresses_of};
-use crate::limits::COMMAND_MAX_BYTES;
+use crate::limits::{COMMAND_MAX_BYTES, DISK_FREE_MIN_BYTES, DISK_SPACE_INTERVAL, DISK_STALL_MAX};
 use crate::log::Log;
 use crate::state_machine::StateMachine;
 
@@ -39,6 +40,7 @@ pub(super) struct Inner {
     pub(super) options: MemberOptions,
     pub(super) raft: Raft,
     log: Log,
+    is_low_on_space: AtomicBool,
     proposer: Proposer,
     pub(super) carrier: Arc<dyn Transport>,
     /// The same transport as `carrier`.
@@ -126,6 +128,7 @@ impl Member {
                 paused,
                 last_election,
                 required_level: Level::BASE.into(),
+                is_low_on_space: AtomicBool::new(false),
             }),
         };
         started.get_or_init(|| Arc::downgrade(&member.inner));
@@ -282,7 +285,34 @@ impl Member {
     /// Returns the status of this member.
     #[must_use]
     pub fn status(&self) -> Status {
-        Status::of(&self.inner.raft.metrics().borrow())
+        let is_stalled = self.inner.log.wait_time() >= DISK_STALL_MAX;
+        let faults = [
+            (is_stalled, "completes no write"),
+            (
+                self.inner.is_low_on_space.load(Ordering::Relaxed),
+                "is nearly full",
+            ),
+        ];
+        Status {
+            disk_fault: faults
+                .into_iter()
+                .find_map(|(holds, text)| holds.then(|| text.to_owned())),
+            ..Status::of(&self.inner.raft.metrics().borrow())
+        }
+    }
+
+    /// Keeps measuring the free space of the disk with a directory, for the status.
+    pub(crate) async fn watch_space(self, data: PathBuf) {
+        loop {
+            let path = data.clone();
+            if let Ok(Ok(disk)) =
+                filegrid_common::tasks::spawn_blocking(move || rustix::fs::statvfs(path)).await
+            {
+                let is_low = disk.f_bavail.saturating_mul(disk.f_frsize) < DISK_FREE_MIN_BYTES;
+                self.inner.is_low_on_space.store(is_low, Ordering::Relaxed);
+            }
+            tokio::time::sleep(DISK_SPACE_INTERVAL).await;
+        }
     }
 
     /// Returns the connections to the other members.

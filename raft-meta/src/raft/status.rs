@@ -52,6 +52,10 @@ pub struct Status {
     pub members: Vec<MemberStatus>,
     /// Set while a change of the voters is in progress. Members of 0.3.1 do not report it.
     pub joint: Option<JointVoters>,
+    /// What is wrong with the disk of the member, such as `is nearly full`.
+    ///
+    /// Members of 0.4 do not report it.
+    pub disk_fault: Option<String>,
 }
 
 impl Status {
@@ -109,6 +113,7 @@ impl Status {
                 }),
                 [] | [_] => None,
             },
+            disk_fault: None,
         }
     }
 
@@ -123,7 +128,8 @@ impl Status {
     /// members (4), each: ID (8), address, voter (1), entries (9).
     ///
     /// Then 0, or 1 and the old and the new voters of a joint configuration, each as their number (4) and IDs (8
-    /// each). Version 0.3.1 does not write this part. Readers ignore bytes after the parts that they know.
+    /// each). Version 0.3.1 does not write this part. Then the text of a fault of the disk, if there is one.
+    /// Readers ignore bytes after the parts that they know.
     #[must_use]
     pub fn write(&self) -> Bytes {
         let mut to = BytesMut::new();
@@ -147,6 +153,7 @@ impl Status {
             to.put_u32_le(u32::try_from(voters.len()).unwrap_or(u32::MAX));
             voters.iter().for_each(|voter| to.put_u64_le(*voter));
         }
+        self.disk_fault.iter().for_each(|fault| put_text(&mut to, fault));
         to.freeze()
     }
 
@@ -165,6 +172,7 @@ impl Status {
             quorum_ms: get_option(from)?,
             members: Vec::new(),
             joint: None,
+            disk_fault: None,
         };
         for _ in 0..from.try_get_u32_le().ok()? {
             status.members.push(MemberStatus {
@@ -178,6 +186,7 @@ impl Status {
             let (old, new) = (get_ids(from)?, get_ids(from)?);
             status.joint = Some(JointVoters { old, new });
         }
+        status.disk_fault = get_text(from);
         Some(status)
     }
 }
@@ -220,6 +229,7 @@ mod tests {
                 entries: Some(12),
             }],
             joint: None,
+            disk_fault: None,
         };
         let bytes = status.write();
         assert_eq!(Status::read(bytes.clone()).as_ref(), Some(&status));

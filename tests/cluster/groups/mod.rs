@@ -13,6 +13,7 @@ mod operations;
 mod partners;
 mod placement;
 mod planned;
+mod reports;
 mod rights;
 mod secrets_key;
 mod snapshots;

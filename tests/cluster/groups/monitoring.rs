@@ -176,7 +176,9 @@ fn the_last_node_reports_both_groups_and_no_alarm_for_a_removed_one() {
         .collect();
     assert_eq!(BTreeSet::from_iter(&series).len(), series.len(), "{metrics}");
     poll_eq!(alarms(&status(node, &first)), json!(["FilegridDown"]));
-    let learner = json!({"group": first, "role": "learner", "progress": "its node is down"});
+    let learner = json!({
+        "group": first, "role": "learner", "progress": "its node is down", "isServing": null, "remarks": [],
+    });
     assert!(
         status(node, &first)["replicas"]
             .as_array()

@@ -31,7 +31,7 @@ impl Cluster {
 
     /// Waits until a node's group in `group list` meets a condition, and returns the whole list.
     #[track_caller]
-    fn wait_for_listed(&self, node: usize, is_so: impl Fn(&Value) -> bool) -> CommandOutput {
+    pub(super) fn wait_for_listed(&self, node: usize, is_so: impl Fn(&Value) -> bool) -> CommandOutput {
         Patience::CLUSTER.poll(|| {
             let list = self.member.wait(self.member.operator().list_groups());
             let mut groups = list.json["groups"].as_array().unwrap().iter();

@@ -306,6 +306,12 @@ fn a_passive_node_serves_all_groups_of_its_backup() {
         },
     );
     passive.allow_log(" WARN ");
+    let (log, group) = (passive.log(), format!("{:016x}", cluster.ids[0]));
+    assert!(
+        log.lines()
+            .any(|line| line.contains(&group) && line.contains("no changes after 20")),
+        "{log}"
+    );
     assert_files(&passive, &[1]);
     poll(|| passive.tree().contains(&"/1-100".to_owned()));
     // The guide creates keys in the copy.

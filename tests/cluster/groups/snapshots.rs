@@ -106,7 +106,7 @@ fn replicas_that_have_parted_are_both_kept_until_the_operator_chooses() {
         let operator = cluster.member.operator();
         cluster
             .member
-            .wait(async { Ok::<_, String>(operator.force_primary(group, learner).await) })
+            .wait(async { Ok::<_, String>(operator.force_primary(group, learner, false).await) })
     };
     assert!(force(&cluster).unwrap_err().contains("runs and is in sync"));
     cluster.nodes.iter_mut().for_each(|node| node.allow_log("lost"));

@@ -53,12 +53,15 @@ pub(super) enum Group {
         /// Node ID, 16 hexadecimal digits.
         #[arg(value_parser = node_number)]
         node: u64,
-        /// All groups of the node that have no running replica in sync.
+        /// All groups of the node that no replica in sync can serve, unless another node has a newer copy.
         #[arg(long)]
         all: bool,
         /// Confirm that the other replicas will be overwritten by this one.
         #[arg(long, required = true)]
         accept_loss: bool,
+        /// Also choose a learner that has no complete copy.
+        #[arg(long)]
+        accept_incomplete: bool,
     },
 }
 
@@ -79,11 +82,15 @@ impl Group {
             Self::ForcePrimary {
                 group: Some(group),
                 node,
+                accept_incomplete,
                 ..
-            } => operator.force_primary(group, node).await,
+            } => operator.force_primary(group, node, accept_incomplete).await,
             Self::ForcePrimary {
-                group: None, node, ..
-            } => operator.force_all_primaries(node).await,
+                group: None,
+                node,
+                accept_incomplete,
+                ..
+            } => operator.force_all_primaries(node, accept_incomplete).await,
         }
     }
 }

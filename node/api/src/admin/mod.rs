@@ -14,6 +14,7 @@ mod nodes;
 mod operators;
 mod other_nodes;
 pub(crate) mod overview;
+mod registry;
 mod routes;
 mod secrets_keys;
 mod sessions;

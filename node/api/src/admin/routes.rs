@@ -151,6 +151,7 @@ fn cluster() -> Vec<Route<Admin>> {
             Admin::raise_cluster_version,
         ),
         RULES.open("POST", "/admin/clock/confirm", Admin::confirm_clock),
+        process.open("POST", "/admin/registry/confirm", Admin::confirm_registry),
         lost.open(GET, "/admin/lost", Admin::list_lost),
         sessions.open(GET, "/admin/sessions", Admin::list_sessions),
         process.open("DELETE", "/admin/sessions/{id}", Admin::end_session),

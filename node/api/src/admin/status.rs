@@ -7,7 +7,7 @@ use filegrid_base::metrics::{Alarm, NodeReport};
 use filegrid_base::page::Page;
 use filegrid_common::registry::{Node, Registry};
 use filegrid_http::exchange::Exchange;
-use filegrid_meta::node_api::{Activity, MemberState, Overview, Survey};
+use filegrid_meta::node_api::{Activity, MemberState, Overview, ReplicaReport, Survey};
 use serde::{Deserialize, Serialize};
 
 use super::Admin;
@@ -32,11 +32,15 @@ struct StatusJson {
 }
 
 #[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
 struct ReplicaJson {
     group: String,
     role: &'static str,
     /// Progress or obstacle of a learner, as a sentence; `None` if the members do not reply.
     progress: Option<String>,
+    /// `None` without a report of the replica.
+    is_serving: Option<bool>,
+    remarks: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -78,6 +82,15 @@ impl Verdict {
             .filter_map(|state| Some(state.association().home?.node))
             .collect();
         let copies = homes.iter().map(|home| match registry.group(*home) {
+            Some(group)
+                if survey.overview.as_ref().is_ok_and(|overview| {
+                    overview
+                        .report_of(group.id, group.primary)
+                        .is_some_and(|report| report.has_lost)
+                }) =>
+            {
+                0
+            }
             Some(group) => group
                 .nodes()
                 .filter(|node| !group.learners.contains(node) && runs(node))
@@ -212,7 +225,16 @@ fn alarms_of_members(survey: &Survey, error: Option<&Error>) -> Vec<Alarm> {
         let text = format!("member {} at {} does not reply", member.id, member.address);
         Alarm::warning("FilegridMemberDown", text)
     };
-    silent.map(alarm).collect()
+    let of_disks = survey.members.iter().filter_map(|member| {
+        let text = format!(
+            "the disk of member {} at {} {}",
+            member.id,
+            member.address,
+            member.disk_fault.as_ref()?
+        );
+        Some(Alarm::critical("FilegridMemberDisk", text))
+    });
+    silent.map(alarm).chain(of_disks).collect()
 }
 
 /// Adds what the cluster knows of a node, and drops the alarms that its removal explains.
@@ -229,7 +251,10 @@ fn complete(status: &mut StatusJson, node: &Node, registry: &Registry, overview:
             (false, false) => "backup",
         };
         let progress = overview.filter(|_| is_learner);
+        let report = overview.and_then(|overview| overview.report_of(group.id, node.id));
         status.replicas.push(ReplicaJson {
+            is_serving: report.map(|report| report.is_serving),
+            remarks: report.map(ReplicaReport::remarks).unwrap_or_default(),
             group: format!("{:016x}", group.id),
             role,
             progress: progress.map(|overview| overview.catch_up(group, node.id).to_string()),

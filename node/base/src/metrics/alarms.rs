@@ -213,6 +213,7 @@ impl Health {
         }
         let mut alarms = alarms_of_groups(&self.groups());
         alarms.extend(self.alarms_of_state());
+        alarms.extend(alarms_of_replicas());
         let now = Sample::take(self.free_bytes());
         alarms.extend(alarms_of_counters(&self.samples.lock(), &now));
         alarms.sort_by(|first, second| first.severity.cmp(&second.severity));
@@ -246,11 +247,6 @@ impl Health {
                 is_unshipped,
                 "ChangesUnshipped",
                 "changes have not reached the metadata cluster for a minute",
-            ),
-            (
-                ReplicaFault::HasNewerChanges.count() > 0,
-                "ReplicaNewer",
-                "a replica keeps confirmed changes that its primary lacks",
             ),
         ]
         .map(|(holds, name, text)| holds.then(|| Alarm::critical(&format!("Filegrid{name}"), text)));
@@ -367,6 +363,33 @@ impl Health {
             traffic: traffic.collect(),
         }
     }
+}
+
+fn alarms_of_replicas() -> impl Iterator<Item = Alarm> {
+    let alarms = [
+        (
+            ReplicaFault::HasNewerChanges,
+            "FilegridReplicaNewer",
+            "a replica keeps confirmed changes that its primary lacks",
+        ),
+        (
+            ReplicaFault::SickDisk,
+            "FilegridDiskFailing",
+            "the disk of a replica has stalled, or its operations keep failing",
+        ),
+        (
+            ReplicaFault::MissingFiles,
+            "FilegridFilesMissing",
+            "large files are missing on the disk, and no backup replica has supplied them",
+        ),
+        (
+            ReplicaFault::OlderRegistry,
+            "FilegridRegistryRolledBack",
+            "accounts and settings have gone back in time, so flows and removals wait",
+        ),
+    ];
+    let raised = alarms.into_iter().filter(|(fault, ..)| fault.count() > 0);
+    raised.map(|(_, name, text)| Alarm::critical(name, text))
 }
 
 fn alarms_of_groups(groups: &[GroupHealth]) -> Vec<Alarm> {

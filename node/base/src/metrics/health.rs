@@ -507,6 +507,9 @@ impl Health {
         if self.drained.load(Ordering::Relaxed) {
             reasons.push("the node is drained".to_owned());
         }
+        if super::ReplicaFault::Stranded.count() > 0 {
+            reasons.push("the disk completes no write, and another node has taken over".to_owned());
+        }
         let outage = self.outage.lock().filter(|outage| Some(*outage) != ignored);
         reasons.extend(outage.map(|outage| outage.to_string()));
         let mut logs: Vec<_> = self.logs().into_iter().collect();

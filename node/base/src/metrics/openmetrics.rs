@@ -351,6 +351,30 @@ fn totals(to: &mut DescriptorEncoder<'_>) -> fmt::Result {
     let help = "Replicas on this node that keep confirmed changes which their primary lacks";
     let count = super::ReplicaFault::HasNewerChanges.count();
     gauge(to, "replicas_newer", help, None, count)?;
+    let help = "Replicas on this node whose disk does not work, or has just made them give way";
+    gauge(
+        to,
+        "replica_disks_failing",
+        help,
+        None,
+        super::ReplicaFault::SickDisk.count(),
+    )?;
+    let help = "Groups that this node serves although it lacks some of their large files";
+    gauge(
+        to,
+        "replicas_missing_files",
+        help,
+        None,
+        super::ReplicaFault::MissingFiles.count(),
+    )?;
+    let help = "1 while removals wait because the registry has gone back in time";
+    gauge(
+        to,
+        "registry_rolled_back",
+        help,
+        None,
+        super::ReplicaFault::OlderRegistry.count(),
+    )?;
     let help = "Verifications of objects at storage targets that found a wrong size or checksum";
     counter(to, "objects_damaged", help, None, |all| &all.objects_damaged)?;
     let help = "Events that histories have dropped before their time, to stay within historyMaxBytes";

@@ -7,13 +7,21 @@ pub(super) fn remedy_for(name: &str) -> &'static str {
         "NotReady" => "if the node is drained, undrain or remove it; otherwise read its log",
         "MemberDown" => "start that member, because the next failure may stop the cluster",
         "NoLeader" => "start the members of the metadata cluster, until most of them run",
-        "NoPrimary" => "start a node that has a copy of these files",
+        "NoPrimary" => "start a node that has a copy of these files; filegridctl group list has the cause",
         "CopiesMissing" => {
             "start the missing node, or add one; if all nodes run, filegridctl group list has the obstacle"
         }
         "CopiesReduced" => "run filegridctl group add",
         "CopiesShareZone" => "run filegridctl cluster rebalance",
         "DiskLow" | "DiskFillsUp" => "enlarge the disk, empty bins, or move an association to another node",
+        "DiskFailing" => "check the disk and its filesystem; the log of the node has the error",
+        "MemberDisk" => "check the disk of that member, and free space on it",
+        "FilesMissing" => {
+            "start the nodes with other replicas; otherwise upload these files again, or delete them and empty the bin"
+        }
+        "RegistryRolledBack" => {
+            "check retention rules, flows and mirrors, then run filegridctl confirm-registry"
+        }
         "SlowDisk" => "check the disk, and the other programs that use it",
         "ChangesUnshipped" => "check the metadata cluster, and the network to it",
         "SettingsDiffer" => "give all nodes the same settings and host keys",

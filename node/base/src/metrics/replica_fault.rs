@@ -9,6 +9,16 @@ pub enum ReplicaFault {
     SettingsDiffer,
     /// It keeps confirmed changes that its primary lacks.
     HasNewerChanges,
+    /// Its disk does not work, or has made it give way.
+    SickDisk,
+    /// It has lost its role, and cannot stop because `DATA` completes no write.
+    ///
+    /// Clients of its group hang here.
+    Stranded,
+    /// It serves its group, and lacks large files.
+    MissingFiles,
+    /// The copy of the registry has gone back in time.
+    OlderRegistry,
 }
 
 /// Counts one replica with a fault until it is dropped.
@@ -29,7 +39,15 @@ impl ReplicaFault {
     fn counter(self) -> &'static AtomicU64 {
         static SETTINGS_DIFFER: AtomicU64 = AtomicU64::new(0);
         static HAS_NEWER_CHANGES: AtomicU64 = AtomicU64::new(0);
+        static SICK_DISK: AtomicU64 = AtomicU64::new(0);
+        static MISSING_FILES: AtomicU64 = AtomicU64::new(0);
+        static OLDER_REGISTRY: AtomicU64 = AtomicU64::new(0);
+        static STRANDED: AtomicU64 = AtomicU64::new(0);
         match self {
+            Self::Stranded => &STRANDED,
+            Self::SickDisk => &SICK_DISK,
+            Self::MissingFiles => &MISSING_FILES,
+            Self::OlderRegistry => &OLDER_REGISTRY,
             Self::SettingsDiffer => &SETTINGS_DIFFER,
             Self::HasNewerChanges => &HAS_NEWER_CHANGES,
         }

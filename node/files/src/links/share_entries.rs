@@ -312,7 +312,8 @@ impl SharedGate {
             let Some((association, link)) = after else {
                 return Ok(());
             };
-            if store.owns(association) && self.registry.current().share(link).is_none() {
+            let is_gone = self.registry.current().share(link).is_none();
+            if is_gone && store.owns(association) && self.registry.removal_hold(association).is_none() {
                 forget(store, association, link).await?;
             }
             slice.renew(Party::Association(association)).await;

@@ -170,6 +170,9 @@ pub(crate) fn older_data_reason(
     context: &LifecycleContext,
     association: AssociationId,
 ) -> Result<Option<String>, Error> {
+    if let Some(reason) = context.registrar.registry().removal_hold(association) {
+        return Ok(Some(reason.to_owned()));
+    }
     let view = context.client.view();
     if has_lost_tree(view.as_ref(), association)? {
         return Ok(Some("the node is recovering its lost files".to_owned()));

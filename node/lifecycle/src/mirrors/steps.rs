@@ -239,6 +239,13 @@ impl Mirror {
             let reason = "the file was moved, and its old object stays until the new one exists";
             Plan::Fail(reason.to_owned(), retry_pause(attempts, false))
         };
+        let registry = self.context.registrar.registry();
+        if let Some(reason) = registry.removal_hold(self.key.association) {
+            return Ok(Plan::Fail(
+                reason.to_owned(),
+                retry_pause(file.attempts + 1, false),
+            ));
+        }
         if self.missing.is_source(path) {
             return Ok(wait(file.attempts + 1));
         }

@@ -28,9 +28,6 @@ impl Lead {
             if let Err(error) = shared.options.runner.check(replica.group) {
                 return End::Failure(error);
             }
-            if self.has_failed_disk.get() {
-                return End::Failure(format!("cannot write to {}", replica.directory().display()));
-            }
             let is_stopping = shared.stop.is_stopped();
             let urgency = self.urgency_of_change(is_stopping, search.is_some());
             if is_stopping {

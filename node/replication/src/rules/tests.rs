@@ -61,6 +61,9 @@ fn situation<'a>(overview: &'a Overview, down: &[u64]) -> Situation<'a> {
             age: LONG,
             blocked,
             has_wrong_clock: false,
+            is_whole: true,
+            has_sick_disk: false,
+            is_probed: false,
         };
         (node, view)
     };
@@ -72,6 +75,7 @@ fn situation<'a>(overview: &'a Overview, down: &[u64]) -> Situation<'a> {
     Situation {
         overview,
         group,
+        is_whole: true,
         peers,
     }
 }

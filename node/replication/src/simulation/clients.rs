@@ -37,6 +37,12 @@ pub(super) struct Clients {
     pub has_twins: Cell<bool>,
     /// Time at which the last request has begun that got its reply.
     pub answered: Cell<Option<Instant>>,
+    /// The same for confirmed uploads: those in a log, and those with a blob file.
+    pub uploaded: [Cell<Option<Instant>>; 2],
+    /// Number of reads that a primary has accepted, and then failed.
+    pub read_failures: Cell<u64>,
+    /// True while a missing blob counts as such a failure, and not as wrong content.
+    pub expects_missing_blobs: Cell<bool>,
     /// Number of confirmed uploads.
     pub confirmed: Cell<u64>,
     pub is_resting: Cell<bool>,
@@ -49,6 +55,10 @@ fn content(value: u64) -> Vec<u8> {
     let mut random = Random::new(value);
     let length = usize::try_from(random.below(6000)).unwrap();
     [value.to_le_bytes().to_vec(), random.bytes(length)].concat()
+}
+
+fn has_blob(value: u64) -> bool {
+    value.is_multiple_of(4)
 }
 
 /// Returns the nodes that would serve a request.
@@ -124,6 +134,7 @@ impl Clients {
             self.has_twins
                 .update(|has_twins| !self.sequences.borrow_mut().insert(sequence) || has_twins);
             self.confirmed.update(|count| count + 1);
+            self.uploaded[usize::from(has_blob(value))].update(|time| time.max(Some(begun)));
             self.note_answer(begun);
         }
         let access = sequence.map_or(Access::Attempt(value), |_| Access::Write(value));
@@ -133,10 +144,10 @@ impl Clients {
     /// Reads a file. Returns false without a result.
     pub(super) async fn read(&self, node: u64, path: String) -> bool {
         let (call_time, begun) = (self.history.borrow_mut().begin(), clock::monotonic());
-        let file = TreePath::from_walk(&path);
+        let (file, may_lack_blob) = (TreePath::from_walk(&path), self.expects_missing_blobs.get());
         let read = send(node, async move |Service { store, primary }| {
             (primary.has_lease() && primary.confirm().await).then_some(())?;
-            match download(&store, &file).await {
+            Some(match download(&store, &file).await {
                 Ok(bytes) => {
                     let value = bytes
                         .first_chunk()
@@ -144,11 +155,15 @@ impl Clients {
                     Some(if bytes == content(value) { value } else { DAMAGED })
                 }
                 Err(StoreError::Tree(TreeError::NotFound(_))) => Some(MISSING),
+                Err(StoreError::Damaged(cause)) if may_lack_blob && cause.contains("is missing") => None,
                 Err(StoreError::Damaged(_)) => Some(DAMAGED),
                 Err(_) => None,
-            }
+            })
         });
-        let Some(value) = read.await.flatten() else {
+        let reply = read.await.flatten();
+        self.read_failures
+            .update(|count| count + u64::from(reply == Some(None)));
+        let Some(value) = reply.flatten() else {
             return false;
         };
         self.note_answer(begun);
@@ -164,7 +179,7 @@ impl Clients {
 /// Each fourth one gets a blob file.
 pub(super) async fn upload(service: &Service, path: TreePath, value: u64) -> Result<u64, StoreError> {
     let (store, bytes) = (&service.store, content(value));
-    let (content, inline, _pins) = if value.is_multiple_of(4) {
+    let (content, inline, _pins) = if has_blob(value) {
         let (mut writer, mut buffer) = (
             store.blob_writer(ASSOCIATION).await?,
             AlignedBuf::with_capacity(8192),

@@ -141,6 +141,16 @@ fn blobs_on(node: u64) -> Vec<StoredBlob> {
     blobs_after(view.as_ref(), Id([0; 16]), usize::MAX).unwrap().0
 }
 
+/// Returns the paths of the large blobs that the rows on a node name.
+pub(super) fn large_blobs_on(node: u64) -> Vec<PathBuf> {
+    let log = replica_on(node).0.join("shard-00");
+    let path_of = |blob| match blob {
+        StoredBlob::Large(blob) => Some(large_blob_path(&log, blob)),
+        StoredBlob::Inline(_) => None,
+    };
+    blobs_on(node).into_iter().filter_map(path_of).collect()
+}
+
 fn records_on(node: u64) -> Vec<InlineRecord> {
     blobs_on(node).into_iter().filter_map(record_of).collect()
 }

@@ -45,6 +45,12 @@ pub(super) enum Fault {
     /// The disks of the backups fail their probes for a moment of a failover.
     FailedProbe,
     StalledDisk,
+    /// A disk hangs, is slow, or fails one kind of operation.
+    SickDisk,
+    /// All disks hang, or are equally slow.
+    SickDisks,
+    /// Large blobs vanish while a node is off.
+    LostFiles,
     LostDisk,
     /// The disk is replaced by an earlier snapshot.
     OlderDisk,
@@ -74,8 +80,9 @@ pub(super) enum Fault {
 
 use Fault::{
     Blackout, BrokenCatchUp, ClockLeap, CutAt, DeadDisk, Deafness, Decay, DecayOfPrimary, DiskError, Drain,
-    FailedProbe, FullDisk, HeldConfirmation, Isolation, Kill, LongRollback, LostDisk, MembersAway, OlderDisk,
-    OneWayCut, Pause, PowerCut, Rollback, StalledDisk, Stop, Storm, Truncation,
+    FailedProbe, FullDisk, HeldConfirmation, Isolation, Kill, LongRollback, LostDisk, LostFiles, MembersAway,
+    OlderDisk, OneWayCut, Pause, PowerCut, Rollback, SickDisk, SickDisks, StalledDisk, Stop, Storm,
+    Truncation,
 };
 
 impl Fault {
@@ -86,10 +93,11 @@ impl Fault {
     ];
     /// All faults, the more productive ones several times.
     #[rustfmt::skip]
-    pub(super) const ALL: [Self; 29] = [
+    pub(super) const ALL: [Self; 35] = [
         Kill, PowerCut, Stop, Pause, Isolation, OneWayCut, MembersAway, Drain, FullDisk, DiskError, StalledDisk,
         LostDisk, OlderDisk, Blackout, Decay, CutAt(Trap::Promotion), CutAt(Trap::LatePromotion), CutAt(Trap::Removal),
         Rollback, ClockLeap, BrokenCatchUp, Storm, Storm, Storm, Storm, Storm, Storm, Storm, Storm,
+        SickDisk, SickDisk, SickDisk, SickDisks, LostFiles, LostFiles,
     ];
 }
 
@@ -105,7 +113,7 @@ impl Run {
         );
         world()
             .has_damage
-            .update(|has| has || matches!(fault, Truncation | Decay | DecayOfPrimary(_)));
+            .update(|has| has || matches!(fault, Truncation | Decay | DecayOfPrimary(_) | LostFiles));
         match fault {
             Storm => self.storm().await,
             OlderDisk => self.return_to_older_disk(node).await,
@@ -116,6 +124,9 @@ impl Run {
             BrokenCatchUp => self.break_catch_ups().await,
             HeldConfirmation => self.hold_confirmation().await?,
             DeadDisk => self.break_disk_and_link().await?,
+            SickDisk => self.sicken(node).await?,
+            SickDisks => self.sicken_all().await?,
+            LostFiles => self.lose_files(node).await?,
             FailedProbe => self.fail_probe_of_successor().await?,
             Truncation => self.hand_over_to_truncated().await?,
             Decay => self.decay().await?,
@@ -199,8 +210,8 @@ impl Run {
                 }
             }
             Pause | OlderDisk | Blackout | CutAt(_) | DeadDisk | FailedProbe | Decay | DecayOfPrimary(_)
-            | Truncation | Rollback | LongRollback | ClockLeap | BrokenCatchUp | HeldConfirmation | Storm => {
-            }
+            | Truncation | Rollback | LongRollback | ClockLeap | BrokenCatchUp | HeldConfirmation | Storm
+            | SickDisk | SickDisks | LostFiles => {}
         }
     }
 
@@ -237,33 +248,6 @@ impl Run {
         }
     }
 
-    async fn break_disk_and_link(&mut self) -> Verdict {
-        let (primary, backup) = (self.group().primary, self.backup());
-        world()
-            .cuts
-            .borrow_mut()
-            .extend([(primary, backup), (backup, primary)]);
-        self.pass(Duration::from_secs(1)).await;
-        let noticed =
-            || world().trace.count("the log is fenced") + world().trace.count("the own disk has failed");
-        let (begun, noticed_before) = (clock::monotonic(), noticed());
-        while self.clients.answered.get() < Some(begun) {
-            // One operation fails in each step. If they all belong to other jobs, the primary may remove its backup.
-            if !self.group().in_sync.contains_key(&backup) && noticed() == noticed_before {
-                break;
-            }
-            if clock::monotonic() - begun > ANSWER_MAX {
-                return Err("no backup has replaced a primary with a dead disk".to_owned());
-            }
-            world().machine(primary).storage.borrow().disk.set_faults(Faults {
-                fail_at: Some(1),
-                ..healthy()
-            });
-            self.pass(Duration::from_millis(1)).await;
-        }
-        Ok(())
-    }
-
     async fn fail_probe_of_successor(&mut self) -> Verdict {
         let (group, world) = (self.group(), world());
         // A directory takes the name of the probe's temporary file.
@@ -297,6 +281,7 @@ impl Run {
         machine.waker.take().into_iter().for_each(std::task::Waker::wake);
         machine.is_stalled.set(false);
         machine.slowness_ms.set(0);
+        machine.health.set(None);
         let disk = machine.storage.borrow().disk.clone();
         disk.others_bytes().store(0, Ordering::Relaxed);
         if !disk.is_down() {

@@ -10,6 +10,7 @@
 //! |---|---|
 //! | `run`, `faults`, `damage` | the course of a run with its checks; the faults; those that change stored bytes |
 //! | `accidents` | snapshots that return, and clocks that leap |
+//! | `sickness` | disks that hang, are slow, fail some operations, or lose files |
 //! | `world`, `system` | machines, links and members; their interface to this crate |
 //! | `process`, `node` | a process with its replicas; the store of a primary |
 //! | `audit` | the comparison of a learner with its primary after each catch-up |
@@ -26,6 +27,7 @@ mod learner;
 mod node;
 mod process;
 mod run;
+mod sickness;
 pub(crate) mod system;
 pub(crate) mod world;
 
@@ -112,16 +114,36 @@ fn a_catch_up_keeps_the_bytes_that_the_primary_has_lost() {
 #[test]
 #[ignore = "slow"]
 fn a_primary_that_cannot_serve_removes_no_backup() {
-    // In seed 49 the dying disk stores a probe after it has failed a write of the log.
-    play_all(seeds(4).chain([49]), |seed| {
+    // Two seeds in which the dying disk has stored a probe, or has failed only operations outside of the log.
+    play_all(seeds(4).chain([49, 381]), |seed| {
         assert_survives(seed, &[Fault::Deafness, Fault::DeadDisk]);
     });
 }
 
 #[test]
 #[ignore = "slow"]
-fn a_successor_whose_probe_fails_starts_again() {
-    assert_met(seeds(2), Fault::FailedProbe, "cannot serve a group");
+fn a_successor_whose_probe_fails_serves_when_it_works_again() {
+    play_all(seeds(2), |seed| {
+        drop(assert_survives(seed, &[Fault::FailedProbe]))
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_primary_with_a_sick_disk_gives_way() {
+    assert_met(seeds(8), Fault::SickDisk, sickness::GIVING_WAY);
+}
+
+#[test]
+#[ignore = "slow"]
+fn equally_slow_disks_change_nothing() {
+    assert_met(seeds(2), Fault::SickDisks, "the disk of a primary does not work");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_replica_gets_the_files_that_it_has_lost() {
+    assert_met(seeds(6), Fault::LostFiles, "restored missing files");
 }
 
 #[test]
@@ -185,7 +207,7 @@ const NOT_LINEARIZABLE: &str = "is not linearizable";
 #[ignore = "slow"]
 fn notices_commands_for_an_old_version() {
     assert_noticed(
-        6,
+        0,
         Mistake::IgnoreVersions,
         &[Fault::CutAt(Trap::LatePromotion)],
         NOT_LINEARIZABLE,
@@ -246,7 +268,7 @@ fn notices_a_forgotten_promotion() {
 #[test]
 #[ignore = "slow"]
 fn notices_reads_that_trust_a_clock() {
-    assert_noticed(12, Mistake::TrustLease, &[Fault::Pause], NOT_LINEARIZABLE);
+    assert_noticed(7, Mistake::TrustLease, &[Fault::Pause], NOT_LINEARIZABLE);
 }
 
 #[test]
@@ -304,13 +326,13 @@ fn notices_a_resumed_catch_up_without_names() {
 #[test]
 #[ignore = "slow"]
 fn notices_a_journal_without_the_files_of_running_uploads() {
-    assert_noticed(1, Mistake::Break(Rule::NameOpenFiles), &[Fault::Kill], "");
+    assert_noticed(0, Mistake::Break(Rule::NameOpenFiles), &[Fault::Kill], "");
 }
 
 #[test]
 #[ignore = "slow"]
 fn notices_a_sync_that_overtakes_a_write() {
-    assert_noticed(0, Mistake::Break(Rule::SyncCoversWrites), &[Fault::Blackout], "");
+    assert_noticed(1, Mistake::Break(Rule::SyncCoversWrites), &[Fault::Blackout], "");
 }
 
 #[test]
@@ -323,5 +345,27 @@ fn notices_a_read_that_shares_an_earlier_confirmation() {
         Mistake::Break(Rule::ConfirmAfterArrival),
         &faults,
         "an earlier confirmation",
+    );
+}
+
+#[test]
+#[ignore = "slow"]
+fn notices_a_primary_that_keeps_its_role_with_a_sick_disk() {
+    assert_noticed(
+        0,
+        Mistake::Break(Rule::GiveWay),
+        &[Fault::SickDisk],
+        sickness::NOT_SERVED,
+    );
+}
+
+#[test]
+#[ignore = "slow"]
+fn notices_a_replica_that_does_not_know_its_missing_files() {
+    assert_noticed(
+        0,
+        Mistake::Break(Rule::CountMissingFiles),
+        &[Fault::LostFiles],
+        sickness::UNREADABLE,
     );
 }

@@ -12,7 +12,6 @@ use filegrid_base::uring;
 use filegrid_cluster::metadata::{MetadataClient, SessionContext};
 use filegrid_cluster::shipping::LogShipper;
 use filegrid_meta::cluster_state::Start;
-use filegrid_store::disk::Disk;
 use filegrid_store::log::{Durability, LogOptions};
 use filegrid_store::scrub::{Scrub, ScrubStep};
 use filegrid_store::{
@@ -29,7 +28,7 @@ use super::process::LOW_WATER_BYTES;
 use super::world::{Mistake, below, makes, world};
 use crate::Term;
 use crate::file_ops::create_directories;
-use crate::system::fs;
+use crate::system::{fs, local_disk};
 
 const LOG_OPTIONS: LogOptions = LogOptions {
     segment_bytes: 64 << 10,
@@ -115,24 +114,20 @@ impl Node {
     }
 }
 
-fn local_disk() -> Rc<dyn Disk> {
-    Rc::new(world().here().unwrap().storage.borrow().disk.clone())
-}
-
 async fn open(host: u64, term: &Term) -> Result<(Service, Rc<Committer>, Shared), Box<dyn Error>> {
     let (local, data) = (local_disk(), &term.directory);
     let mut state = NodeState::next(&local, data, 1, Some(term.group)).await?;
     create_directories(&log_directory(data, 0).join("blobs"))?;
-    let note_loss = || {
+    let note_loss = |sequences| {
         if makes(Mistake::IgnoreLoss) || makes(Mistake::KeepReplicaId) {
             Ok(())
         } else {
-            term.note_loss()
+            term.note_loss(sequences)
         }
     };
     let has_log = fs::list(&log_directory(data, 0).join("log")).is_ok_and(|segments| !segments.is_empty());
     if !has_log {
-        note_loss()?;
+        note_loss(Vec::new())?;
     }
     let cluster = connect(host, term, &state)?;
     let granted = timeout(ADMISSION_TIMEOUT, cluster.wait_until_admitted(0)).await?;
@@ -178,7 +173,7 @@ async fn open(host: u64, term: &Term) -> Result<(Service, Rc<Committer>, Shared)
     let committer = Rc::new(Committer::open(options).await?);
     store.add_committer(0, Rc::clone(&committer));
     if term.is_claimed && granted.applied > committer.progress().applied() {
-        note_loss()?;
+        note_loss(vec![committer.progress().applied()])?;
     }
     let start = if makes(Mistake::OpenAtOnce) {
         term.progress

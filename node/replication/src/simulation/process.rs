@@ -162,6 +162,15 @@ impl Runner for Host {
         0
     }
 
+    /// No association of a run has a job that removes files.
+    fn export_holds(&self) -> Option<Vec<u8>> {
+        None
+    }
+
+    fn import_holds(&self, _: &[u8]) -> std::io::Result<()> {
+        Ok(())
+    }
+
     fn fail(&self, error: String) {
         tracing::error!("the process fails: {error}");
         world().machine(self.node).has_failed.set(true);

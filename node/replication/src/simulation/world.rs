@@ -20,6 +20,7 @@ use tempfile::TempDir;
 use tokio::sync::mpsc;
 
 use super::node::Node;
+use super::system::Health;
 use crate::Arrival;
 use crate::rules::Rule;
 
@@ -144,6 +145,7 @@ pub(crate) struct Machine {
     pub is_stalled: Cell<bool>,
     /// Further time that such work may take.
     pub slowness_ms: Cell<u64>,
+    pub health: Health,
     /// Relay port of the process.
     pub listener: RefCell<Option<mpsc::UnboundedSender<Arrival>>>,
     /// Nodes that serve clients, by group.
@@ -219,6 +221,7 @@ impl World {
                 lost_time: Cell::default(),
                 is_stalled: Cell::default(),
                 slowness_ms: Cell::default(),
+                health: Health::default(),
                 listener: RefCell::default(),
                 nodes: RefCell::default(),
                 has_failed: Cell::default(),

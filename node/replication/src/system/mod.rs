@@ -95,6 +95,13 @@ pub(crate) fn spawn_blocking(work: impl FnOnce() + Send + 'static) {
     drop(tasks::spawn_blocking(work));
 }
 
+/// Starts work that only asks a filesystem for what it has in memory.
+///
+/// A stalled disk does not delay that.
+pub(crate) fn spawn_inquiry(work: impl FnOnce() + Send + 'static) {
+    spawn_blocking(work);
+}
+
 /// Runs work on a thread that may block. It continues if the future is dropped.
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,

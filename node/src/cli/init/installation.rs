@@ -135,6 +135,16 @@ impl Installation {
         })
     }
 
+    /// Returns the further disks of the node.
+    pub(super) fn more_data(&self) -> Vec<PathBuf> {
+        let Some(file) = &self.node else {
+            return Vec::new();
+        };
+        let items = file.get("more_data").and_then(Value::as_array);
+        let paths = items.into_iter().flatten().filter_map(Value::as_str);
+        paths.map(|path| file.resolve(path)).collect()
+    }
+
     /// Returns the ID in the certificate of the node.
     pub(super) fn certified_node(&self) -> Option<u64> {
         let file = self.node.as_ref()?;

@@ -16,6 +16,7 @@ use filegrid_common::registry::Registry;
 use filegrid_common::threads::new_runtime;
 use filegrid_meta::member_list::MemberList;
 use filegrid_meta::rescue::RescueRequest;
+use filegrid_replication::{StoredReplica, stored_replicas};
 use futures::future::join_all;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -65,6 +66,7 @@ pub fn rescue(cli: &Cli, options: &Rescue) -> Result<(), String> {
     let members = members.filter(|one| one.member != own.member && one.address != own.address);
     let members = members.map(|one| (format!("member {}", one.member), one.address));
     check_silence(members.chain(other_relays(&registry, node)))?;
+    print_copies(&registry, node, &stored_replicas(&data, &files.more_data(), node));
     if !options.accept_loss {
         return Err(
             "no other machine replies; if all are gone for good, repeat the command with --accept-loss, \
@@ -96,7 +98,7 @@ pub fn rescue(cli: &Cli, options: &Rescue) -> Result<(), String> {
         member.remove("join");
     }
     files.save()?;
-    print_outcome(&registry, &request);
+    print_outcome(&request);
     files.print_restart();
     Ok(())
 }
@@ -140,18 +142,27 @@ fn write_request(data: &Path, request: &RescueRequest) -> Result<(), String> {
     config_file::put_in_data(&RescueRequest::path(data), &json)
 }
 
-fn print_outcome(registry: &Registry, request: &RescueRequest) {
-    for group in registry
-        .groups()
-        .filter(|group| !group.in_sync.contains_key(&request.node))
-    {
-        let state = if group.has_replica(request.node) {
-            "was catching up on this machine, and may lack its last changes"
+/// Prints what this machine has of each group. It cannot know what has happened while it was off.
+fn print_copies(registry: &Registry, node: u64, replicas: &[StoredReplica]) {
+    print(format_args!(
+        "Node {node:016x} has these copies. All later changes will be lost:"
+    ));
+    for replica in replicas {
+        if replica.was_in_sync {
+            print(replica);
         } else {
-            "has no replica on this machine, and its files stay unavailable"
-        };
-        print_warning(format_args!("group {:016x} {state}", group.id));
+            print_warning(format_args!("{replica}"));
+        }
     }
+    let is_absent = |id: &u64| *id != node && replicas.iter().all(|replica| replica.group != *id);
+    for id in registry.groups().map(|group| group.id).filter(is_absent) {
+        print_warning(format_args!(
+            "group {id:016x} has no replica on this machine, and its files stay unavailable"
+        ));
+    }
+}
+
+fn print_outcome(request: &RescueRequest) {
     print(format_args!(
         "After a restart, this machine continues alone as the cluster {}.\n\
          Never start the other machines again with their old data.",

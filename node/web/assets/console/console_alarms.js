@@ -23,6 +23,9 @@ const GERMAN = {
   FilegridSettingsDiffer: "der Primärknoten einer Gruppe hat andere Einstellungen oder Host-Schlüssel",
   FilegridReplicaNewer: "eine Kopie bewahrt bestätigte Änderungen auf, die ihrem Primärknoten fehlen",
   FilegridReplicaDamaged: "eine Kopie war beschädigt oder wich ab",
+  FilegridDiskFailing: "die Festplatte einer Kopie hing, oder ihre Zugriffe schlagen immer wieder fehl",
+  FilegridFilesMissing: "große Dateien fehlen auf der Festplatte, und keine andere Kopie hat sie geliefert",
+  FilegridRegistryRolledBack: "Konten und Einstellungen sind auf einem älteren Stand, daher warten Abläufe und Löschungen",
   FilegridEntriesLost: "der Knoten hat Dateien verloren",
   FilegridFilesDamaged: "Dateien auf der Festplatte sind beschädigt",
   FilegridObjectsDamaged: "Objekte in einem Ziel sind beschädigt",
@@ -40,6 +43,22 @@ const GERMAN = {
   FilegridServerErrors: "mehr als 5 % der Anfragen enden mit einem Serverfehler",
   FilegridLoginsBlocked: "viele Anmeldungen werden blockiert",
 };
+
+/** Each node with a replica of the group raises these. */
+const GROUP_ALARMS = /^Filegrid(NoPrimary|Copies)/;
+
+/**
+ * Returns the nodes with each alarm of a group only at the first node that has raised it.
+ * @template {import("./console_status.js").Status} T
+ * @param {T[]} nodes
+ * @returns {T[]}
+ */
+export function withGroupAlarmsOnce(nodes) {
+  const seen = new Set();
+  const isNew = (/** @type {import("./console_status.js").Alarm} */ { name, text }) =>
+    !GROUP_ALARMS.test(name) || (!seen.has(text) && Boolean(seen.add(text)));
+  return nodes.map((node) => ({ ...node, alarms: node.alarms.filter(isNew) }));
+}
 
 /**
  * Returns the alarms of a node, each after its name. A node that does not reply has at least one, unless removed.

@@ -132,7 +132,11 @@ function replicasTable(replicasOf) {
   const columns = [
     { label: t("groupOfNode"), kind: "wide", show: ({ group }) => twoLines(nodeLink(group), group) },
     { label: t("replicaRole"), show: ({ role }) => badge(role === "learner" ? "warn" : "idle", t(`role_${role}`)) },
-    { label: t("catchUp"), kind: "wide", show: ({ progress }) => progress ?? "–" },
+    {
+      label: t("state"),
+      kind: "wide",
+      show: ({ progress, remarks = [] }) => [progress, ...remarks].filter(Boolean).join("; ") || "–",
+    },
   ];
   return new Table({
     label: t("replicasOfNode"),

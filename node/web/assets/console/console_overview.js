@@ -1,7 +1,7 @@
 // View of the cluster at a glance: its verdict, what needs attention, today's load, machines, and the latest failures.
 
 import { failuresTable } from "./console_activity.js";
-import { troublesOf } from "./console_alarms.js";
+import { troublesOf, withGroupAlarmsOnce } from "./console_alarms.js";
 import { associationLink, associationName, learnNames, rememberNames, withNames } from "./console_names.js";
 import { catchUpsOf, machineCards, withMembers } from "./console_nodes.js";
 import { consoleView, countedBytes, explain, tiles } from "./console_parts.js";
@@ -161,7 +161,7 @@ export function overviewView(opener) {
         troublesOf({ ...node, alarms: node.alarms.filter(({ name }) => !JOB_ALARMS.test(name)) }, nodeName(node.node));
       verdict = verdictOf(cluster);
       const warned = nodes.length > 0 ? nodes.flatMap(catchUpsOf) : [/** @type {Warning} */ (["warn", t("noNodes")])];
-      found.nodes = { warnings: warned, troubles: nodes.flatMap(alarmsOf) };
+      found.nodes = { warnings: warned, troubles: withGroupAlarmsOnce(nodes).flatMap(alarmsOf) };
       machines.show(nodes, cluster.members);
     } catch (error) {
       verdict = undefined;

@@ -7,7 +7,7 @@ import { visibleName } from "/web/format.js";
 /**
  * @typedef {{at: number, receivedBytes: number, sentBytes: number}} Sample Traffic of one minute.
  * @typedef {{name: string, expiresAt: number}} Certificate
- * @typedef {{group: string, role: string, progress: string | null}} Replica
+ * @typedef {{group: string, role: string, progress: string | null, remarks?: string[]}} Replica
  * @typedef {{name: string, severity: string, text: string, since?: number | null, remedy?: string,
  *   associations?: string[]}} Alarm
  * @typedef {{id: number, address: string, isReachable: boolean}} Voter Member of the metadata cluster.

@@ -124,7 +124,6 @@ addTexts({
   role_primary: ["Primary", "Primär"],
   role_backup: ["Backup", "Reserve"],
   role_learner: ["Not in sync", "Nicht aktuell"],
-  catchUp: ["Progress", "Fortschritt"],
   isCatchingUp: [
     "{name}: its copy of the group of {group} is not in sync: {progress}.",
     "{name}: Seine Kopie der Gruppe von {group} ist nicht aktuell: {progress}.",

@@ -124,6 +124,12 @@ impl Group {
         self.reported.is_none()
     }
 
+    /// Returns the number of restores of the cluster that the group has gone through.
+    #[must_use]
+    pub fn restores(&self) -> u64 {
+        self.version / VERSIONS_PER_RESTORE + u64::from(!self.is_confirmed())
+    }
+
     /// Returns the row as a cluster has it that was restored, or has imported it from a node.
     #[must_use]
     pub fn unconfirmed(self) -> Self {

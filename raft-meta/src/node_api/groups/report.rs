@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use filegrid_common::calendar;
 use filegrid_tree::AssociationId;
 use serde::{Deserialize, Serialize};
 
@@ -27,6 +28,83 @@ pub struct NodeReport {
     pub refusals: BTreeMap<u64, Obstacle>,
     /// Groups whose primary it is.
     pub served: BTreeMap<u64, ServedGroup>,
+    /// Its replicas, by group. A node of version 0.4 sends none.
+    pub replicas: BTreeMap<u64, ReplicaReport>,
+}
+
+/// What a replica knows of itself.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ReplicaReport {
+    /// True if it serves the clients of its group.
+    pub is_serving: bool,
+    /// Reason why it could not serve as primary; `None` once it serves or is in sync again.
+    pub failure: Option<String>,
+    /// True if that reason is that all replicas in sync lack changes which the members have.
+    pub has_lost: bool,
+    /// Its state; `None` while it gets each change, and before it has read its logs.
+    pub copy: Option<StoredCopy>,
+    /// Number of large files that its rows refer to and its disk lacks; `None` before it has searched.
+    pub missing_files: Option<u64>,
+    /// True if it has searched, and no other replica in sync has one of those files.
+    pub is_whole: bool,
+    /// True if its disk does not work, or has made it give way a short time ago.
+    pub has_sick_disk: bool,
+}
+
+/// State of a replica that gets no changes.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct StoredCopy {
+    /// False if it has never completed a catch-up, or has removed files to make room for one.
+    pub is_complete: bool,
+    /// Its position: the number of changes in all its logs.
+    pub changes: u64,
+    /// Time that its last change contains, in Unix milliseconds.
+    pub changed_ms: Option<i64>,
+}
+
+impl fmt::Display for StoredCopy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if !self.is_complete {
+            return f.write_str("has no complete copy");
+        }
+        if let Some(time_ms) = self.changed_ms {
+            write!(f, "has no changes after {}, and ", calendar::in_seconds(time_ms))?;
+        }
+        write!(f, "is at position {}", self.changes)
+    }
+}
+
+impl ReplicaReport {
+    /// Returns true if it is known to have no usable copy.
+    #[must_use]
+    pub fn is_partial(&self) -> bool {
+        self.copy.is_some_and(|copy| !copy.is_complete)
+    }
+
+    /// Returns a predicate for each fact that an operator should know, such as `lacks 2 large files`.
+    #[must_use]
+    pub fn remarks(&self) -> Vec<String> {
+        let files = match self.missing_files {
+            Some(count @ 1..) if self.is_whole => {
+                Some(format!("lacks {count} large files that no replica in sync has"))
+            }
+            Some(count @ 1..) => Some(format!("lacks {count} large files")),
+            None if self.copy.is_none() => Some("has not checked yet if it has all files".to_owned()),
+            Some(0) | None => None,
+        };
+        let remarks = [
+            self.copy.map(|copy| copy.to_string()),
+            files,
+            self.has_sick_disk
+                .then(|| "has a disk that has stalled or failed".to_owned()),
+            self.failure
+                .as_ref()
+                .map(|cause| format!("cannot serve: {cause}")),
+        ];
+        remarks.into_iter().flatten().collect()
+    }
 }
 
 /// Failure domains of a node. One that is empty is unknown, and is shared with no other node.

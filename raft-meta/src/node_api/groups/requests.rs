@@ -92,6 +92,18 @@ impl RecentRequests {
             if let Some(served) = served.filter(|_| is_for_operator) {
                 overview.association_bytes.extend(&served.largest);
             }
+            for node in group.nodes().filter(|_| is_for_operator) {
+                if let Some(report) = self
+                    .report_of(node)
+                    .and_then(|report| report.replicas.get(&group.id))
+                {
+                    overview
+                        .replicas
+                        .entry(group.id)
+                        .or_default()
+                        .insert(node, report.clone());
+                }
+            }
             for learner in &group.learners {
                 let reported = served.and_then(|served| served.catch_ups.get(learner));
                 let refusal = self

@@ -23,7 +23,7 @@ pub struct Machine {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct StopReason {
-    /// `last_copy`, `min_in_sync`, `catch_up`, `majority`, `move` or `unknown`.
+    /// `last_copy`, `missing_files`, `min_in_sync`, `catch_up`, `majority`, `move` or `unknown`.
     pub code: String,
     /// Sentence for the operator.
     pub text: String,
@@ -251,6 +251,8 @@ impl Stop<'_> {
         } else if left == 0 {
             let text = "would lose its last running replica in sync, so its files would be unavailable";
             ("last_copy", text.to_owned(), self.attainable(group) == 0)
+        } else if let Some(text) = self.missing_files(group) {
+            ("missing_files", text, false)
         } else if left < needed {
             let text =
                 format!("would have fewer replicas than min_in_sync ({needed}), so it would refuse changes");
@@ -266,6 +268,25 @@ impl Stop<'_> {
             code,
             format!("group {id:016x} {text}{details}"),
             is_lasting,
+        ))
+    }
+
+    /// Describes the loss if each remaining replica in sync may lack files that a stopping one has.
+    fn missing_files(&self, group: &Group) -> Option<String> {
+        let left = group.in_sync.keys().filter(|node| self.is_left(**node));
+        let describe = |node: &u64| {
+            let report = self
+                .overview
+                .report_of(group.id, *node)
+                .filter(|report| !report.is_whole)?;
+            Some(format!(
+                "; the replica on node {node:016x} {}",
+                report.remarks().join(", and ")
+            ))
+        };
+        let details: String = left.map(describe).collect::<Option<_>>()?;
+        Some(format!(
+            "may have the last copies of some files on this machine{details}"
         ))
     }
 

@@ -33,6 +33,7 @@ fn cluster(machines: u64, voters: u64) -> Survey {
             id,
             address: format!("10.0.0.{id}:8090"),
             activity: Activity::Current,
+            disk_fault: None,
         });
     }
     Survey {

@@ -11,17 +11,15 @@ use filegrid_store::disk::{DirEntry, Disk as _, DiskFile, OpenHow};
 pub(crate) use filegrid_store::kv::MemoryStore as Tree;
 use futures::FutureExt as _;
 
+use super::disk::{Sick, disk_here};
 use crate::file_ops::{ignore_missing, sync_parent};
 use crate::rules::Rule;
 use crate::simulation::world::{below, world};
 
 pub(crate) struct File(Rc<dyn DiskFile>);
 
-fn disk() -> io::Result<SimDisk> {
-    let disk = world()
-        .here()
-        .map(|machine| machine.storage.borrow().disk.clone());
-    disk.ok_or_else(|| io::Error::other("the process has ended"))
+fn disk() -> io::Result<Sick<SimDisk>> {
+    disk_here(false).ok_or_else(|| io::Error::other("the process has ended"))
 }
 
 /// Runs an operation of the disk, which yields but waits for nothing.

@@ -50,7 +50,6 @@ pub(crate) fn spawn_lane<F: Future<Output = ()> + 'static>(
     end: LaneEnd,
     serve: impl FnOnce(LaneSocket, Rc<dyn Disk>) -> F,
 ) -> io::Result<()> {
-    let disk = world().here().unwrap().storage.borrow().disk.clone();
-    tokio::task::spawn_local(serve(LaneSocket::new(end)?, Rc::new(disk)));
+    tokio::task::spawn_local(serve(LaneSocket::new(end)?, super::local_disk()));
     Ok(())
 }

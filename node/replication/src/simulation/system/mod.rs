@@ -2,6 +2,7 @@
 //!
 //! The real module documents each item.
 
+mod disk;
 pub(crate) mod fs;
 mod lane;
 mod network;
@@ -13,6 +14,7 @@ use filegrid_base::clock;
 use tokio::sync::mpsc;
 use tokio::task::spawn_local;
 
+pub(crate) use self::disk::{Health, Sickness, local_disk};
 pub(crate) use self::lane::{LaneEnd, LaneSocket, spawn_lane};
 pub(crate) use self::network::{Incoming, Network};
 pub(crate) use super::audit::{expected_rows, prepare_audit};
@@ -47,6 +49,12 @@ pub(crate) fn is_broken(rule: Rule) -> bool {
 
 /// Waits as a thread does for the disk. Work on other threads overtakes meanwhile.
 pub(crate) async fn wait_for_disk() {
+    wait_for_thread().await;
+    let health = world().here().map(|machine| machine.health.clone());
+    health.unwrap_or_default().wait(true).await;
+}
+
+async fn wait_for_thread() {
     delay(3 + world().here().map_or(0, |machine| machine.slowness_ms.get())).await;
     while world().here().is_some_and(|machine| machine.is_stalled.get()) {
         tokio::time::sleep(Duration::from_millis(100)).await;
@@ -56,6 +64,13 @@ pub(crate) async fn wait_for_disk() {
 pub(crate) fn spawn_blocking(work: impl FnOnce() + 'static) {
     spawn_local(async {
         wait_for_disk().await;
+        work();
+    });
+}
+
+pub(crate) fn spawn_inquiry(work: impl FnOnce() + 'static) {
+    spawn_local(async {
+        wait_for_thread().await;
         work();
     });
 }
