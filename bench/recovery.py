@@ -128,7 +128,7 @@ class Cluster:
         wait_for(lambda: self.control("cluster", "enable-groups").get("enabled"))
         self.control("cluster", "set", "replicas", str(copies))
         key = self.control("association", "create", "Bench", "--home", self.names[0])["associationKey"]
-        rights = json.dumps({"scopes": "file.create", "root": "/"}).encode()
+        rights = json.dumps({"scopes": "file.create file.read", "root": "/"}).encode()
         user = post(8100, f"/admin/associations/{key}/users", token, rights)
         keys = {"AssociationKey": key, "AccessKey": user["accessKey"], "SecretKey": user["secretKey"]}
         self.token: str = post(8000, "/apiaccess/auth", "", json.dumps(keys).encode())["token"]
