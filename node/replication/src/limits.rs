@@ -37,6 +37,9 @@ pub(crate) const DISK_PROBE_DELAY: Duration = Duration::from_secs(3);
 /// Time in which the disk of a backup must store a probe, to count as better than one that has stalled.
 pub(crate) const DISK_PROBE_MAX: Duration = Duration::from_secs(1);
 
+/// Such probes in a row that it needs. When a stall of all disks ends, one of them is the first.
+pub(crate) const DISK_PROBES_COUNT: u32 = 3;
+
 /// Failures in a row of one kind of operation, at which a disk does not work. One may be chance.
 pub(crate) const DISK_FAILURES_MAX_COUNT: u32 = 3;
 

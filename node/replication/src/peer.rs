@@ -16,7 +16,8 @@ use crate::catch_up::catch_up;
 use crate::connection::{LinkRef, ReplicaConnection};
 use crate::frame::{Feature, Request};
 use crate::limits::{
-    CATCH_UP_BACKOFF, DISK_PROBE_MAX, HEARTBEAT_INTERVAL, INVENTORY_WAIT, RECONNECT_PAUSE, TICK,
+    CATCH_UP_BACKOFF, DISK_PROBE_MAX, DISK_PROBES_COUNT, HEARTBEAT_INTERVAL, INVENTORY_WAIT, RECONNECT_PAUSE,
+    TICK,
 };
 use crate::primary::Lead;
 use crate::progress::CatchUpProgress;
@@ -35,7 +36,7 @@ pub(crate) struct Peer {
     progress: Rc<CatchUpProgress>,
     /// Its last report on this connection.
     report: RefCell<ReplicaReport>,
-    /// Time at which its disk has last stored a probe in time.
+    /// Time at which its disk has last ended a row of probes in time.
     probed: Cell<Option<Instant>>,
     /// Last version for which its promotion was requested since it has connected.
     pub promoted_at: Cell<Option<u64>>,
@@ -176,11 +177,15 @@ impl Peer {
             lead.replica.group,
             link.with(|link| link.offers(Feature::Reports))?,
         );
+        let mut count = 0;
         loop {
             sleep(2 * TICK).await;
             // A replica of version 0.4 syncs its rows instead, which needs its tree.
             let request = match self.contact.get() {
-                _ if !lead.has_disk_fault.get() => continue,
+                _ if !lead.has_disk_fault.get() => {
+                    count = 0;
+                    continue;
+                }
                 _ if has_probe => Request::Probe { group },
                 Contact::Current(_) => Request::Persist,
                 Contact::Down | Contact::Up | Contact::Broken => continue,
@@ -188,7 +193,8 @@ impl Peer {
             let sent = system::now();
             let is_healthy =
                 link.call(&request, Bytes::new()).await?.is_empty() && since(sent) <= DISK_PROBE_MAX;
-            self.probed.set(is_healthy.then(system::now));
+            count = if is_healthy { count + 1 } else { 0 };
+            self.probed.set((count >= DISK_PROBES_COUNT).then(system::now));
         }
     }
 
