@@ -141,8 +141,12 @@ impl Run {
                 // The return of a role needs the members, and is a second event.
                 let is_double = |_: &Self| fault != Drain && count(TRANSFER) > transfers;
                 let has_answered = |run: &Self| run.clients.answered.get() >= begun || is_double(run);
-                self.wait("the group has not answered", ANSWER_MAX, has_answered)
-                    .await?;
+                let answered = self
+                    .wait("the group has not answered", ANSWER_MAX, has_answered)
+                    .await;
+                if answered.is_err() && !self.answers_beside_waiting_uploads().await {
+                    return answered;
+                }
                 self.pass(Duration::from_millis(below(8000))).await;
                 if fault == Drain && count(CATCH_UP) > catch_ups {
                     return Err("a drain has caused a catch-up".to_owned());
@@ -155,6 +159,16 @@ impl Run {
         }
         world().cuts.take();
         Ok(())
+    }
+
+    /// Returns true if a further client can read at once, while uploads wait for the copy that `min_in_sync` demands.
+    ///
+    /// Those uploads may occupy all usual clients.
+    async fn answers_beside_waiting_uploads(&self) -> bool {
+        let group = self.group();
+        let read = self.clients.read(group.primary, "/shared-0".to_owned());
+        group.in_sync.len() < usize::from(self.settings.min_in_sync)
+            && tokio::time::timeout(Duration::from_millis(100), read).await == Ok(true)
     }
 
     pub(super) async fn begin(&mut self, fault: Fault, node: u64) {

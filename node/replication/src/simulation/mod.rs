@@ -91,7 +91,10 @@ fn the_first_seeds_lose_nothing() {
 #[test]
 #[ignore = "slow"]
 fn groups_lose_nothing_and_answer_in_time() {
-    play_all(seeds(20), |seed| drop(assert_survives(seed, &Fault::ALL)));
+    // In the last seed uploads that wait for a second copy occupy all clients.
+    play_all(seeds(20).chain([973]), |seed| {
+        drop(assert_survives(seed, &Fault::ALL))
+    });
 }
 
 #[test]
