@@ -17,7 +17,7 @@ import time
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 
-from recovery import KIB, Cluster, cell, wait_for
+from recovery import KIB, REST_S, Cluster, cell, wait_for
 
 DISK_SIZE = "4G"
 FILE_SIZES = [256, 300 * KIB]
@@ -89,14 +89,14 @@ class ClusterOnDisks(Cluster):
 
     def count_wrong_files(self) -> int:
         """Reads all confirmed files from each replica."""
-        count = 0
-        for node in (0, 1):
-            other = self.names[1 - node]
-            self.control("node", "drain", other)
-            wait_for(lambda: self.is_whole(None) and self.group()["primary"] != other)  # noqa: B023
-            wait_for(lambda: self.store_files(node))  # noqa: B023
-            count += sum(self.request(node, "GET", path) != content for path, content in self.confirmed.items())
-            self.control("node", "undrain", other)
+        return self.count_wrong_files_on(0) + self.count_wrong_files_on(1)
+
+    def count_wrong_files_on(self, node: int) -> int:
+        self.nodes[1 - node].stop(signal.SIGTERM)
+        wait_for(lambda: self.store_files(node))
+        count = sum(self.request(node, "GET", path) != content for path, content in self.confirmed.items())
+        self.nodes[1 - node].start()
+        wait_for(lambda: self.is_whole(None))
         return count
 
 
@@ -111,6 +111,7 @@ def longest_wait(cluster: ClusterOnDisks, node: int, is_over: threading.Event) -
 
 def freeze_primary(cluster: ClusterOnDisks) -> float:
     """Returns the time until uploads of both sizes succeed again."""
+    time.sleep(REST_S)
     primary = cluster.primary()
     wait_for(lambda: cluster.store_files(1 - primary))
     subprocess.run(["fsfreeze", "--freeze", cluster.disks[primary]], check=True)
@@ -121,10 +122,6 @@ def freeze_primary(cluster: ClusterOnDisks) -> float:
         cluster.store_files(1 - primary)
     cluster.thaw()
     wait_for(lambda: cluster.is_whole(None))
-    # A restart ends the time in which a node that has given way does not get the role.
-    cluster.nodes[primary].stop(signal.SIGTERM)
-    cluster.nodes[primary].start()
-    wait_for(cluster.is_whole)
     return resumed_s
 
 
@@ -168,10 +165,11 @@ def main() -> None:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     with tempfile.TemporaryDirectory(prefix="filegrid-sick-disks-") as directory, ExitStack() as stack:
         cluster = ClusterOnDisks(options.programs.resolve(), Path(directory), stack)
+        if options.saturation_s:
+            outcome = saturate(cluster, options.saturation_s)
+            print(f"After {options.saturation_s:.0f} s of saturation {outcome}.", flush=True)
         if times := [freeze_primary(cluster) for _ in range(options.rounds)]:
             print(f"Uploads resume {cell(times)} s after a freeze.", flush=True)
-        if options.saturation_s:
-            print(f"After {options.saturation_s:.0f} s of saturation {saturate(cluster, options.saturation_s)}.")
         print(f"{cluster.count_wrong_files()} reads of {len(cluster.confirmed)} confirmed files are wrong.")
 
 
