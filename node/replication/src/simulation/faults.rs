@@ -161,7 +161,7 @@ impl Run {
         Ok(())
     }
 
-    /// Returns true if a further client can read at once, while uploads wait for the copy that `min_in_sync` demands.
+    /// Returns true if a further client can read at once, while uploads wait for a second copy.
     ///
     /// Those uploads may occupy all usual clients.
     async fn answers_beside_waiting_uploads(&self) -> bool {
