@@ -141,12 +141,8 @@ impl Run {
                 // The return of a role needs the members, and is a second event.
                 let is_double = |_: &Self| fault != Drain && count(TRANSFER) > transfers;
                 let has_answered = |run: &Self| run.clients.answered.get() >= begun || is_double(run);
-                let answered = self
-                    .wait("the group has not answered", ANSWER_MAX, has_answered)
-                    .await;
-                if answered.is_err() && !self.answers_beside_waiting_uploads().await {
-                    return answered;
-                }
+                self.wait_for_answers("the group has not answered", ANSWER_MAX, has_answered)
+                    .await?;
                 self.pass(Duration::from_millis(below(8000))).await;
                 if fault == Drain && count(CATCH_UP) > catch_ups {
                     return Err("a drain has caused a catch-up".to_owned());
@@ -161,14 +157,27 @@ impl Run {
         Ok(())
     }
 
-    /// Returns true if a further client can read at once, while uploads wait for a second copy.
+    /// Waits for replies to clients.
     ///
-    /// Those uploads may occupy all usual clients.
-    async fn answers_beside_waiting_uploads(&self) -> bool {
-        let group = self.group();
-        let read = self.clients.read(group.primary, "/shared-0".to_owned());
-        group.in_sync.len() < usize::from(self.settings.min_in_sync)
-            && tokio::time::timeout(Duration::from_millis(100), read).await == Ok(true)
+    /// Uploads that wait for the copy which `min_in_sync` demands may occupy all clients. A further one must then be
+    /// able to read at once.
+    pub(super) async fn wait_for_answers(
+        &mut self,
+        complaint: &str,
+        patience: Duration,
+        is_so: impl Fn(&Self) -> bool,
+    ) -> Verdict {
+        let (answered, group) = (self.wait(complaint, patience, is_so).await, self.group());
+        if answered.is_err()
+            && group.in_sync.len() < usize::from(self.settings.min_in_sync)
+            && self.settings.replicas == self.settings.min_in_sync
+        {
+            let read = self.clients.read(group.primary, "/shared-0".to_owned());
+            if tokio::time::timeout(Duration::from_millis(100), read).await == Ok(true) {
+                return Ok(());
+            }
+        }
+        answered
     }
 
     pub(super) async fn begin(&mut self, fault: Fault, node: u64) {

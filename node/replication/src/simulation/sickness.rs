@@ -61,7 +61,7 @@ impl Run {
         world.machine(node).health.set(Some(sickness));
         self.pass(Duration::from_millis(200)).await;
         let begun = clock::monotonic();
-        self.wait(NOT_SERVED, SICK_ANSWER_MAX, |run| run.has_served_since(begun))
+        self.wait_for_answers(NOT_SERVED, SICK_ANSWER_MAX, |run| run.has_served_since(begun))
             .await?;
         self.pass(Duration::from_millis(below(8000))).await;
         Ok(())
@@ -99,7 +99,7 @@ impl Run {
             .extend([(primary, backup), (backup, primary)]);
         self.pass(Duration::from_secs(1)).await;
         let begun = clock::monotonic();
-        self.wait(NOT_SERVED, SICK_ANSWER_MAX, |run| {
+        self.wait_for_answers(NOT_SERVED, SICK_ANSWER_MAX, |run| {
             let fail_at = Some(1);
             world
                 .machine(primary)
