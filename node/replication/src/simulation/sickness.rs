@@ -11,6 +11,7 @@ use tokio::task::spawn_local;
 
 use super::clients::serving_nodes;
 use super::damage::large_blobs_on;
+use super::faults::ANSWER_MAX;
 use super::run::{Run, Verdict};
 use super::system::{Sickness, fs};
 use super::world::{GROUP, NODES, below, choose, healthy, world};
@@ -99,14 +100,22 @@ impl Run {
             .extend([(primary, backup), (backup, primary)]);
         self.pass(Duration::from_secs(1)).await;
         let begun = clock::monotonic();
-        self.wait_for_answers(NOT_SERVED, SICK_ANSWER_MAX, |run| {
-            let fail_at = Some(1);
-            world
-                .machine(primary)
-                .storage
-                .borrow()
-                .disk
-                .set_faults(Faults { fail_at, ..healthy() });
+        let fail_again = || {
+            let (fail_at, storage) = (Some(1), world.machine(primary).storage.borrow());
+            storage.disk.set_faults(Faults { fail_at, ..healthy() });
+        };
+        self.wait(
+            "no backup has replaced a primary with a dead disk",
+            ANSWER_MAX,
+            |run| {
+                fail_again();
+                run.clients.answered.get() >= Some(begun)
+            },
+        )
+        .await?;
+        let patience = SICK_ANSWER_MAX.saturating_sub(clock::monotonic() - begun);
+        self.wait(NOT_SERVED, patience, |run| {
+            fail_again();
             run.has_served_since(begun)
         })
         .await
