@@ -69,7 +69,11 @@ fn with_more_data(site: &mut Site, directories: &str) -> String {
 
 /// Returns two machines with copies of each other's files, and a token of the first association.
 pub(super) fn pair() -> (Site, String) {
-    let mut site = Site::new();
+    pair_on(Site::new())
+}
+
+/// Works like [`pair`] on machines that the caller has prepared.
+pub(super) fn pair_on(mut site: Site) -> (Site, String) {
     site.install();
     let invitation = site.begin_cluster();
     site.join(1, &invitation, true);

@@ -6,18 +6,14 @@ use std::process::Command;
 use filegrid_harness::process::{assert_success, run};
 use filegrid_harness::{poll, poll_eq, random_bytes};
 
-use crate::netns::join::{assert_files, put};
+use crate::netns::join::{assert_files, pair_on, put};
 use crate::netns::site::{Program, Site, Volume, curl};
 
 /// Returns two machines with a filesystem for `DATA` each, and a token of the first association.
 fn pair_on_volumes() -> ([Volume; 2], Site, String) {
-    let mut site = Site::new();
+    let site = Site::new();
     let volumes = [0, 1].map(|index| Volume::at(&site.machines[index].data()));
-    site.install();
-    let invitation = site.begin_cluster();
-    site.join(1, &invitation, true);
-    poll(|| Site::has_all_copies(&site.groups(), 2));
-    let token = site.first_token();
+    let (site, token) = pair_on(site);
     (volumes, site, token)
 }
 
@@ -48,11 +44,6 @@ fn put_large(site: &Site, host: u8, token: &str, name: &str, size: usize) {
     );
 }
 
-fn has_metric(site: &Site, host: u8, line: &str) -> bool {
-    let metrics = site.net.at(host, || curl(&["http://127.0.0.1:9100/metrics"])).1;
-    String::from_utf8_lossy(&metrics).lines().any(|one| one == line)
-}
-
 #[test]
 #[ignore = "needs curl, fsfreeze, loop, mkfs.ext4, netns"]
 fn a_primary_on_a_frozen_filesystem_gives_way_and_returns() {
@@ -60,7 +51,7 @@ fn a_primary_on_a_frozen_filesystem_gives_way_and_returns() {
     put(&site, 2, &token, "before");
     let frozen = Frozen::at(site.machines[0].data());
     put(&site, 2, &token, "frozen");
-    poll(|| has_metric(&site, 1, "filegrid_replica_disks_failing 1"));
+    poll(|| site.has_metric(1, "filegrid_replica_disks_failing 1"));
     poll_eq!(site.net.at(1, || curl(&["http://127.0.0.1:9100/readyz"])).0, 503);
     drop(frozen);
     site.wait_until_ready(1);

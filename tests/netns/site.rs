@@ -282,6 +282,12 @@ impl Site {
         );
     }
 
+    /// Returns true if the metrics of the node on a host contain a line.
+    pub(crate) fn has_metric(&self, host: u8, line: &str) -> bool {
+        let metrics = self.net.at(host, || curl(&["http://127.0.0.1:9100/metrics"])).1;
+        String::from_utf8_lossy(&metrics).lines().any(|one| one == line)
+    }
+
     /// Runs `filegridctl` with the certificate of the first machine's operator, against all members.
     pub(crate) fn operator(&self, arguments: &[&str]) -> Option<Value> {
         let first = &self.machines[0];

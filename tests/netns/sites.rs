@@ -90,8 +90,7 @@ fn status_of(site: &Site, host: u8, token: &str, path: &str) -> u16 {
 }
 
 fn is_rolled_back(site: &Site, host: u8) -> bool {
-    let metrics = site.net.at(host, || curl(&["http://127.0.0.1:9100/metrics"])).1;
-    String::from_utf8_lossy(&metrics).contains("\nfilegrid_registry_rolled_back 1\n")
+    site.has_metric(host, "filegrid_registry_rolled_back 1")
 }
 
 /// Confirms the registry through the first node, and returns the nodes that have not replied.
