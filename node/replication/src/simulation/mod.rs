@@ -91,8 +91,8 @@ fn the_first_seeds_lose_nothing() {
 #[test]
 #[ignore = "slow"]
 fn groups_lose_nothing_and_answer_in_time() {
-    // In the last seed uploads that wait for a second copy occupy all clients.
-    play_all(seeds(20).chain([973]), |seed| {
+    // In 286 a backup is the first to end a stall of all disks. In 973 waiting uploads occupy all clients.
+    play_all(seeds(20).chain([286, 973]), |seed| {
         drop(assert_survives(seed, &Fault::ALL))
     });
 }
