@@ -8,7 +8,10 @@ use std::time::SystemTime;
 use crate::watchdog;
 
 /// Programs beside the node, with the folders of their own code.
-const PROGRAMS: [(&str, &[&str]); 2] = [("filegrid-meta", &[]), ("filegridctl", &["tools/src"])];
+const PROGRAMS: [(&str, &[&str]); 2] = [
+    ("filegrid-meta", &[]),
+    ("filegridctl", &["tools/src", "trust/src"]),
+];
 /// Code that both programs contain.
 const SHARED_SOURCES: [&str; 4] = [
     "raft-meta/src",
