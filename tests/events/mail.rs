@@ -26,7 +26,7 @@ impl MailServer {
         let directory = tempfile::tempdir().unwrap();
         if mode != "plain" {
             let arguments = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=mail -days 1 \
-                             -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE \
+                             -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:TRUE \
                              -keyout key.pem -out certificate.pem";
             assert_success(&run(Command::new("openssl")
                 .args(arguments.split(' '))
@@ -466,7 +466,11 @@ fn a_token_replaces_the_password_and_a_refused_one_is_not_kept() {
     ]);
     server.allow_log("webhook");
     let hook = Hook::create_for(&server, TO, json!({}));
-    assert!(hook.call(&server, "POST", "/test", &Value::Null)["error"].is_string());
+    let error = hook.call(&server, "POST", "/test", &Value::Null)["error"].to_string();
+    assert!(
+        error.contains("refuses the login: 535") && error.contains("401"),
+        "{error}"
+    );
     for _ in 0..2 {
         let sent = until(200, || hook.request(&server, "POST", "/test", &Value::Null));
         assert_eq!(sent.json()["error"], Value::Null);
@@ -551,4 +555,33 @@ fn invitations_leave_the_mails_of_webhooks() {
     let _hook = Hook::create_for(&server, TO, json!({"types": ["file.created"]}));
     server.put("/in/a.csv", b"abc");
     assert_eq!(mails.mail(100)["recipients"], json!(["ops@example.com"]));
+}
+
+#[test]
+#[ignore = "needs python3, python:aiosmtpd"]
+fn a_delayed_reset_is_repeated_while_its_link_is_valid() {
+    let mails = MailServer::start("plain");
+    let (mut server, refuse) = (mails.node(), mails.directory.path().join("refuse"));
+    server.set("external_url", "https://files.example.com");
+    server.stop_and_restart();
+    server.expect_log("the mail of a password reset");
+    std::fs::write(&refuse, "").unwrap();
+    let [_, bert, _] = ["anna", "bert", "gone"].map(|name| {
+        let route = account_with_address(&server, name, &format!("{name}@example.com"));
+        server.ask("", "POST", "/apiaccess/reset", &json!({"username": name}));
+        route
+    });
+    poll_eq!(server.log().matches("password reset is delayed").count(), 2);
+    server.ask(
+        &server.token,
+        "DELETE",
+        &format!("{bert}/invitation"),
+        &Value::Null,
+    );
+    // The node gives up on the withdrawn link and on the closed mailbox.
+    poll_eq!(server.log().matches("cannot send the mail").count(), 2);
+    std::fs::remove_file(refuse).unwrap();
+    let accepted = || mails.mails().into_iter().find(|mail| mail["isRefused"] == false);
+    poll(|| accepted().is_some());
+    assert_eq!(accepted().unwrap()["recipients"], json!(["anna@example.com"]));
 }

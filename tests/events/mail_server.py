@@ -26,9 +26,12 @@ class Handler:
         envelope.rcpt_tos.append(address)
         return "250 OK"
 
-    async def auth_XOAUTH2(self, _server, arguments):  # noqa: N802
+    async def auth_XOAUTH2(self, server, arguments):  # noqa: N802
         expected = b"user=files@example.com\x01auth=Bearer second\x01\x01"
-        return AuthResult(success=base64.b64decode(arguments[1]) == expected, handled=False)
+        is_valid = base64.b64decode(arguments[1]) == expected
+        if not is_valid:
+            await server.challenge_auth('{"status":"401"}')
+        return AuthResult(success=is_valid, handled=False)
 
     async def handle_DATA(self, server, _session, envelope):  # noqa: N802
         mail = email.message_from_bytes(envelope.content, policy=email.policy.default)

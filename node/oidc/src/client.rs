@@ -1,8 +1,6 @@
 //! Requests to providers. They run on a thread that starts with the first one.
 
 use std::collections::HashMap;
-use std::future::poll_fn;
-use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -12,12 +10,11 @@ use filegrid_base::runtime_thread::RuntimeThread;
 use filegrid_base::stop_signal::StopSignal;
 use filegrid_common::registry::Resource;
 use filegrid_common::tasks;
-use filegrid_outbound::{AllowedNetworks, Connector, root_cause, shorten};
+use filegrid_outbound::{
+    AllowedNetworks, ConnectionPool, Connector, OutboundClient, describe_status, read_body, shorten,
+};
 use hyper::Request;
-use hyper::body::Body as _;
-use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, PROXY_AUTHORIZATION, USER_AGENT};
-use hyper_util::client::legacy::Client;
-use hyper_util::rt::TokioExecutor;
+use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -40,7 +37,7 @@ pub struct ProviderClient {
 
 /// State of the requests to one provider.
 pub(crate) struct ProviderSession {
-    connector: Connector,
+    client: OutboundClient,
     created_ms: i64,
     turns: Semaphore,
     discovery: Mutex<Option<Arc<Discovery>>>,
@@ -109,7 +106,8 @@ impl ProviderClient {
                     connector = connector.with_networks(AllowedNetworks::all());
                 }
                 Arc::new(ProviderSession {
-                    connector,
+                    // A code works once, so it must not be sent on an old connection that the provider is closing.
+                    client: OutboundClient::new(connector, ConnectionPool::NONE),
                     created_ms: now_ms,
                     turns: Semaphore::new(REQUESTS_MAX_COUNT),
                     discovery: Mutex::default(),
@@ -162,15 +160,9 @@ impl ProviderSession {
     ) -> Result<T, Error> {
         let failed = |cause: &str| unavailable(&format!("{}: {cause}", shorten(url, TEXT_MAX_BYTES)));
         let parsed = parse_url(url).map_err(|reason| failed(&reason))?;
-        let mut request = Request::builder()
-            .uri(&parsed)
-            .header(USER_AGENT, concat!("filegrid/", env!("CARGO_PKG_VERSION")))
-            .header(ACCEPT, "application/json");
+        let mut request = Request::builder().uri(&parsed).header(ACCEPT, "application/json");
         if let Some(value) = authorization {
             request = request.header(AUTHORIZATION, value);
-        }
-        if let Some(value) = self.connector.proxy_authorization(&parsed) {
-            request = request.header(PROXY_AUTHORIZATION, value);
         }
         if form.is_some() {
             request = request
@@ -180,25 +172,20 @@ impl ProviderSession {
         let request = request
             .body(form.unwrap_or_default())
             .map_err(|error| failed(&error.to_string()))?;
-        // A code works once, so it must not be sent on an old connection that the provider is closing.
-        let client = Client::builder(TokioExecutor::new())
-            .pool_max_idle_per_host(0)
-            .build(self.connector.clone());
-        let response = client
-            .request(request)
+        let response = self
+            .client
+            .send(request)
             .await
-            .map_err(|error| failed(&cause_of(&error)))?;
-        let (status, mut body, mut bytes) = (response.status(), response.into_body(), Vec::new());
-        while let Some(frame) = poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await {
-            let frame = frame.map_err(|error| failed(&root_cause(&error)))?;
-            bytes.extend_from_slice(frame.data_ref().map_or(&[], |data| data));
-            if bytes.len() > RESPONSE_MAX_BYTES {
-                return Err(failed(&format!(
-                    "the response is longer than {RESPONSE_MAX_BYTES} bytes"
-                )));
-            }
+            .map_err(|error| failed(&error.text))?;
+        let ((head, body), mut bytes) = (response.into_parts(), Vec::new());
+        let read = read_body(body, &mut bytes, RESPONSE_MAX_BYTES + 1).await;
+        read.map_err(|error| failed(&error.text))?;
+        if bytes.len() > RESPONSE_MAX_BYTES {
+            return Err(failed(&format!(
+                "the response is longer than {RESPONSE_MAX_BYTES} bytes"
+            )));
         }
-        if status.is_success() {
+        if head.status.is_success() {
             // The error would quote the response, which may be that of another service.
             return serde_json::from_slice(&bytes)
                 .map_err(|_| failed("the response is not that of OpenID Connect"));
@@ -210,7 +197,7 @@ impl ProviderSession {
                 .and_then(Value::as_str)
                 .map(|text| shorten(text, TEXT_MAX_BYTES))
         };
-        match (status.as_u16(), text("error")) {
+        match (head.status.as_u16(), text("error")) {
             (400 | 401, Some(code)) => Err(Error::Unauthorized(format!(
                 "{code}: {}",
                 text("error_description").unwrap_or_default()
@@ -220,18 +207,11 @@ impl ProviderSession {
                     "the provider refuses its access token with the status {status}"
                 )))
             }
-            (status, _) => Err(failed(&format!("the status is {status}"))),
+            _ => Err(failed(&format!(
+                "the response has the {}",
+                describe_status(&head)
+            ))),
         }
-    }
-}
-
-fn cause_of(error: &hyper_util::client::legacy::Error) -> String {
-    let source = std::error::Error::source(error).and_then(|source| source.downcast_ref::<std::io::Error>());
-    match source.map(std::io::Error::kind) {
-        Some(std::io::ErrorKind::PermissionDenied) => {
-            format!("{}: see the setting provider_networks", root_cause(error))
-        }
-        _ => root_cause(error),
     }
 }
 

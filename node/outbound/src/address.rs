@@ -53,22 +53,31 @@ const FOREIGN: (Ipv4Addr, Ipv6Addr) = (
 
 /// Networks that connections may reach although their addresses are private or special.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct AllowedNetworks(Vec<IpNet>);
+pub struct AllowedNetworks {
+    networks: Vec<IpNet>,
+    /// Setting that lists them, for the message of a refusal.
+    pub(super) setting: &'static str,
+}
 
 impl AllowedNetworks {
-    /// Parses networks such as `10.0.0.0/8`, and single addresses.
+    /// Parses a setting with networks such as `10.0.0.0/8`, and single addresses.
     ///
     /// # Errors
     ///
     /// Returns a message with the first text that is neither.
-    pub fn parse(networks: &[String]) -> Result<Self, String> {
-        filegrid_net::parse_networks(networks).map(Self)
+    pub fn parse(setting: &'static str, networks: &[String]) -> Result<Self, String> {
+        let networks =
+            filegrid_net::parse_networks(networks).map_err(|error| format!("{setting}: {error}"))?;
+        Ok(Self { networks, setting })
     }
 
     /// Returns all networks, for servers that the operator chooses.
     #[must_use]
     pub fn all() -> Self {
-        Self(vec![Ipv4Net::default().into(), Ipv6Net::default().into()])
+        Self {
+            networks: vec![Ipv4Net::default().into(), Ipv6Net::default().into()],
+            ..Self::default()
+        }
     }
 
     /// Returns true if connections to an address are allowed.
@@ -76,7 +85,7 @@ impl AllowedNetworks {
     pub fn allow(&self, address: IpAddr) -> bool {
         // An IPv4-mapped address (`::ffff:10.0.0.1`) reaches the IPv4 address.
         let address = address.to_canonical();
-        let is_listed = self.0.iter().any(|network| network.contains(&address));
+        let is_listed = self.networks.iter().any(|network| network.contains(&address));
         is_listed || (is_public(address) && !is_own(address))
     }
 }
@@ -109,7 +118,7 @@ mod tests {
 
     fn allowed(networks: &[&str], address: &str) -> bool {
         let networks: Vec<_> = networks.iter().map(|network| (*network).to_owned()).collect();
-        let networks = AllowedNetworks::parse(&networks).unwrap();
+        let networks = AllowedNetworks::parse("webhook_networks", &networks).unwrap();
         networks.allow(address.parse().unwrap())
     }
 
@@ -211,7 +220,7 @@ mod tests {
         ] {
             assert!(!allowed(&networks, address), "{address}");
         }
-        assert!(AllowedNetworks::parse(&["localhost".to_owned()]).is_err());
+        assert!(AllowedNetworks::parse("webhook_networks", &["localhost".to_owned()]).is_err());
         for address in ["0.0.0.0", "127.0.0.1", "10.0.0.1", "::1", "8.8.8.8"] {
             assert!(
                 AllowedNetworks::all().allow(address.parse().unwrap()),

@@ -1,48 +1,43 @@
-//! Connects to servers of customers, by TCP or TLS, directly or through the proxy of the operator.
+//! Connects to other servers, by TCP or TLS, directly or through the proxy of the operator.
 
-use std::future::Future;
-use std::io::{self, ErrorKind};
+use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
 use std::path::Path;
-use std::pin::Pin;
 use std::sync::{Arc, LazyLock};
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use filegrid_common::tasks;
+use filegrid_trust::TrustedCertificates;
 use hyper::Uri;
-use hyper::header::HeaderValue;
-use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, RootCertStore};
+use rustls::RootCertStore;
+use rustls::client::danger::ServerCertVerifier;
+use rustls::pki_types::{CertificateDer, ServerName};
 use tokio::io::BufReader;
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
-use tower_service::Service;
 
+use super::dial::dial;
 use super::idle_timeout::IdleTimeout;
-use super::{AllowedNetworks, HttpProxy, OutboundStream};
+use super::stream::OutboundStream;
+use super::{AllowedNetworks, ByteStream, HttpProxy, OutboundError};
 use crate::limits::{
     OUTBOUND_CONNECT_TIMEOUT, OUTBOUND_IDLE_TIMEOUT, OUTBOUND_LOOKUPS_MAX_COUNT, OUTBOUND_TIMEOUT,
 };
 
-/// Addresses of a host that are tried. A customer's name server could return thousands of strangers.
-const ADDRESSES_MAX_COUNT: usize = 8;
 /// Time to connect to a service beside this machine, whose address may swallow all packets.
 const NEARBY_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Bytes that a TLS connection reads at a time: two records. Without a buffer, `rustls` reads 4 KiB.
 const TLS_READ_BYTES: usize = 32 << 10;
 
 /// Certificates of the system, which take milliseconds to read.
-static SYSTEM_ROOTS: LazyLock<RootCertStore> = LazyLock::new(|| {
-    let mut roots = RootCertStore::empty();
-    // A system without certificates can still use `ca` and plain HTTP.
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    roots
-});
+///
+/// A system without certificates can still use `outbound_ca` and plain HTTP.
+static SYSTEM_CERTIFICATES: LazyLock<Vec<CertificateDer<'static>>> =
+    LazyLock::new(|| rustls_native_certs::load_native_certs().certs);
 
-/// Opens connections to servers that customers choose. Cheap to clone.
+/// Opens connections to other servers. Cheap to clone.
 #[derive(Clone)]
 pub struct Connector {
     settings: Arc<Settings>,
@@ -61,7 +56,9 @@ struct Settings {
     allowed: AllowedNetworks,
     proxy: Option<HttpProxy>,
     tls: TlsConnector,
-    roots: Arc<RootCertStore>,
+    /// Also announces HTTP/1.1 by ALPN.
+    https: TlsConnector,
+    trusted: Arc<TrustedCertificates>,
     idle_timeout: Duration,
     connect_timeout: Duration,
 }
@@ -69,7 +66,7 @@ struct Settings {
 impl Connector {
     /// Creates a connector that trusts the system's certificates, and those in the file `ca`.
     ///
-    /// With a proxy, that alone decides which addresses can be reached.
+    /// `allowed` applies to direct connections. For the others, the proxy decides.
     ///
     /// # Errors
     ///
@@ -79,23 +76,22 @@ impl Connector {
         proxy: Option<HttpProxy>,
         ca: Option<&Path>,
     ) -> Result<Self, String> {
-        let mut roots = SYSTEM_ROOTS.clone();
-        if let Some(path) = ca {
-            add_certificates(&mut roots, path)?;
-        }
-        let roots = Arc::new(roots);
-        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        let mut config = ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .map_err(|error| error.to_string())?
-            .with_root_certificates(Arc::clone(&roots))
-            .with_no_client_auth();
+        let mut certificates = ca.map(read_certificates).transpose()?.unwrap_or_default();
+        certificates.extend(
+            SYSTEM_CERTIFICATES
+                .iter()
+                .map(|der| CertificateDer::from(der.as_ref())),
+        );
+        let trusted = Arc::new(TrustedCertificates::new(certificates));
+        let tls = TlsConnector::from(Arc::new(Arc::clone(&trusted).client_config()?));
+        let mut config = Arc::clone(&trusted).client_config()?;
         config.alpn_protocols = vec![b"http/1.1".to_vec()];
         let settings = Settings {
             allowed,
             proxy,
-            tls: TlsConnector::from(Arc::new(config)),
-            roots,
+            tls,
+            https: TlsConnector::from(Arc::new(config)),
+            trusted,
             idle_timeout: OUTBOUND_IDLE_TIMEOUT,
             connect_timeout: OUTBOUND_CONNECT_TIMEOUT,
         };
@@ -117,142 +113,153 @@ impl Connector {
     /// Returns a connector with the same proxy and certificates that may reach other networks.
     #[must_use]
     pub fn with_networks(&self, allowed: AllowedNetworks) -> Self {
-        let settings = Settings {
-            allowed,
-            ..(*self.settings).clone()
-        };
-        self.with_settings(settings)
+        self.changed(|settings| settings.allowed = allowed)
+    }
+
+    /// Returns a connector that never uses the proxy.
+    #[must_use]
+    pub fn without_proxy(&self) -> Self {
+        self.changed(|settings| settings.proxy = None)
     }
 
     /// Returns a connector for services beside this machine. It never uses the proxy.
     #[must_use]
     pub fn for_nearby(&self) -> Self {
-        let settings = Settings {
-            proxy: None,
-            connect_timeout: NEARBY_CONNECT_TIMEOUT,
-            ..(*self.settings).clone()
-        };
-        self.with_settings(settings)
+        self.without_proxy()
+            .changed(|settings| settings.connect_timeout = NEARBY_CONNECT_TIMEOUT)
     }
 
-    fn with_settings(&self, settings: Settings) -> Self {
-        Self {
-            settings: Arc::new(settings),
-            lookups: Arc::clone(&self.lookups),
-        }
-    }
-
-    /// Returns the authorities of the system and of the operator, for the handshakes of other protocols.
+    /// Returns a connector for the operator's mail server or scanner. It reaches all networks directly.
     #[must_use]
-    pub fn trusted_roots(&self) -> Arc<RootCertStore> {
-        Arc::clone(&self.settings.roots)
-    }
-
-    /// Returns true if connections go through a proxy, whose address is then that of their peer.
-    #[must_use]
-    pub fn has_proxy(&self) -> bool {
-        self.settings.proxy.is_some()
+    pub fn for_own_service(&self, connect_timeout: Duration) -> Self {
+        self.for_customer().changed(|settings| {
+            settings.proxy = None;
+            settings.allowed = AllowedNetworks::all();
+            settings.connect_timeout = connect_timeout;
+        })
     }
 
     /// Returns a connector whose HTTP connections may be silent for another time than usual.
     #[must_use]
-    pub fn with_idle_timeout(self, idle_timeout: Duration) -> Self {
-        let settings = Settings {
-            idle_timeout,
-            ..(*self.settings).clone()
-        };
-        Self {
-            settings: Arc::new(settings),
-            ..self
-        }
+    pub fn with_idle_timeout(&self, idle_timeout: Duration) -> Self {
+        self.changed(|settings| settings.idle_timeout = idle_timeout)
     }
 
-    /// Returns the value of `Proxy-Authorization` for a request that the proxy reads.
+    fn changed(&self, change: impl FnOnce(&mut Settings)) -> Self {
+        let mut connector = self.clone();
+        change(Arc::make_mut(&mut connector.settings));
+        connector
+    }
+
+    /// Returns the check of certificates, for a protocol that makes its own handshakes.
     #[must_use]
-    pub fn proxy_authorization(&self, url: &Uri) -> Option<&HeaderValue> {
-        let proxy = self.settings.proxy.as_ref().filter(|_| !is_https(url))?;
-        proxy.authorization.as_ref()
+    pub fn verifier(&self) -> Arc<dyn ServerCertVerifier> {
+        Arc::clone(&self.settings.trusted) as _
     }
 
-    /// Connects to a server by TCP. An IPv6 address as the host is in brackets.
+    /// Returns true if connections to a host go through the proxy, which is then their peer.
+    #[must_use]
+    pub fn uses_proxy(&self, host: &str) -> bool {
+        self.proxy_for(host).is_some()
+    }
+
+    fn proxy_for(&self, host: &str) -> Option<&HttpProxy> {
+        self.settings.proxy.as_ref().filter(|proxy| proxy.serves(host))
+    }
+
+    /// Returns the proxy that reads and forwards the requests for a URL.
+    ///
+    /// Plain HTTP uses no tunnel, because many proxies refuse tunnels to other ports than 443.
+    pub(super) fn forwarding_proxy(&self, url: &Uri) -> Option<&HttpProxy> {
+        self.proxy_for(url.host().filter(|_| !is_https(url))?)
+    }
+
+    /// Connects to a server by TCP. The caller limits the time for the name server and the proxy.
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::PermissionDenied`] if its address is not allowed, or the cause why it cannot be reached. The texts
-    /// contain no address: they would reveal names in the operator's network to customers.
-    pub async fn connect(&self, host: &str, port: u16) -> io::Result<TcpStream> {
-        let Some(proxy) = &self.settings.proxy else {
-            let is_allowed = |address| self.settings.allowed.allow(address);
-            return self.connect_to_allowed(host, port, is_allowed).await;
+    /// The reason why the server cannot or must not be reached.
+    pub async fn connect(&self, host: &str, port: u16) -> Result<TcpStream, OutboundError> {
+        let Some(proxy) = self.proxy_for(host) else {
+            return self.connect_directly(host, port, &self.settings.allowed).await;
         };
         let mut stream = self.connect_to_proxy(proxy).await?;
         proxy.open_tunnel(&mut stream, host, port).await?;
         Ok(stream)
     }
 
-    async fn connect_to_url(&self, url: &Uri) -> io::Result<OutboundStream> {
-        let host = url
-            .host()
-            .ok_or_else(|| io::Error::new(ErrorKind::InvalidInput, "the URL has no host"))?;
-        let idle = self.settings.idle_timeout;
-        if !is_https(url) {
-            // Proxies forward plain requests, and many refuse tunnels to other ports than 443.
-            return match &self.settings.proxy {
-                Some(proxy) => {
-                    let stream = self.connect_to_proxy(proxy).await?;
-                    Ok(OutboundStream::new(IdleTimeout::new(stream, idle), true))
-                }
-                None => {
-                    let stream = self.connect(host, url.port_u16().unwrap_or(80)).await?;
-                    Ok(OutboundStream::new(IdleTimeout::new(stream, idle), false))
-                }
-            };
-        }
-        let name = ServerName::try_from(without_brackets(host).to_owned())
-            .map_err(|_| io::Error::new(ErrorKind::InvalidInput, "the URL has an invalid host"))?;
-        let stream = self.connect(host, url.port_u16().unwrap_or(443)).await?;
-        let stream = BufReader::with_capacity(TLS_READ_BYTES, stream);
-        let stream = self.settings.tls.connect(name, stream).await?;
-        Ok(OutboundStream::new(IdleTimeout::new(stream, idle), false))
+    /// Begins TLS on a connection to a host. The caller limits the time.
+    ///
+    /// # Errors
+    ///
+    /// The reason why the handshake has failed.
+    pub async fn start_tls(
+        &self,
+        host: &str,
+        stream: TcpStream,
+    ) -> Result<Box<dyn ByteStream>, OutboundError> {
+        Ok(Box::new(
+            self.settings.tls.connect(server_name(host)?, stream).await?,
+        ))
     }
 
-    async fn connect_to_proxy(&self, proxy: &HttpProxy) -> io::Result<TcpStream> {
-        let connected = self.connect_to_allowed(&proxy.host, proxy.port, |_| true).await;
-        connected.map_err(|error| {
-            io::Error::new(error.kind(), format!("cannot reach the outbound proxy: {error}"))
-        })
+    /// Connects to the server of a URL, for the HTTP client.
+    pub(super) async fn connect_to_url(&self, url: &Uri) -> Result<OutboundStream, OutboundError> {
+        let host = url
+            .host()
+            .ok_or_else(|| OutboundError::temporary("the URL has no host"))?;
+        let idle = self.settings.idle_timeout;
+        let connect = async {
+            if let Some(proxy) = self.forwarding_proxy(url) {
+                let stream = self.connect_to_proxy(proxy).await?;
+                return Ok(OutboundStream::new(IdleTimeout::new(stream, idle), true));
+            }
+            if !is_https(url) {
+                let stream = self.connect(host, url.port_u16().unwrap_or(80)).await?;
+                return Ok(OutboundStream::new(IdleTimeout::new(stream, idle), false));
+            }
+            let name = server_name(host)?;
+            let stream = self.connect(host, url.port_u16().unwrap_or(443)).await?;
+            let stream = BufReader::with_capacity(TLS_READ_BYTES, stream);
+            let stream = self.settings.https.connect(name, stream).await?;
+            Ok(OutboundStream::new(IdleTimeout::new(stream, idle), false))
+        };
+        timeout(OUTBOUND_TIMEOUT, connect).await.map_err(|_| {
+            OutboundError::temporary(match self.proxy_for(host) {
+                Some(_) => "the connection through the outbound proxy timed out",
+                None => "the connection timed out",
+            })
+        })?
+    }
+
+    async fn connect_to_proxy(&self, proxy: &HttpProxy) -> Result<TcpStream, OutboundError> {
+        let connected = self
+            .connect_directly(&proxy.host, proxy.port, &AllowedNetworks::all())
+            .await;
+        connected
+            .map_err(|error| OutboundError::temporary(format!("cannot reach the outbound proxy: {error}")))
     }
 
     /// Resolves a host, and connects to the first of its allowed addresses that responds.
     ///
     /// Each connection uses an address that was checked: another look-up may return a different one.
-    async fn connect_to_allowed(
+    async fn connect_directly(
         &self,
         host: &str,
         port: u16,
-        is_allowed: impl Fn(IpAddr) -> bool,
-    ) -> io::Result<TcpStream> {
+        allowed: &AllowedNetworks,
+    ) -> Result<TcpStream, OutboundError> {
         let found = self.resolve(without_brackets(host), port).await;
-        let found =
-            found.map_err(|_| io::Error::new(ErrorKind::NotFound, "cannot resolve the name of the host"))?;
-        let mut failure = io::Error::new(
-            ErrorKind::PermissionDenied,
-            "the host has a private or special address, and the operator does not allow its network",
-        );
-        let allowed = found.into_iter().filter(|address| is_allowed(address.ip()));
-        let allowed: Vec<_> = allowed.take(ADDRESSES_MAX_COUNT).collect();
-        for address in allowed {
-            match timeout(self.settings.connect_timeout, TcpStream::connect(address)).await {
-                Ok(Ok(stream)) => {
-                    // Requests are written as a whole, so Nagle's algorithm would only delay them.
-                    stream.set_nodelay(true)?;
-                    return Ok(stream);
-                }
-                Ok(Err(error)) => failure = error,
-                Err(_) => failure = timed_out(),
-            }
+        let mut found = found.map_err(|_| OutboundError::temporary("cannot resolve the name of the host"))?;
+        found.retain(|address| allowed.allow(address.ip()));
+        if found.is_empty() {
+            return Err(OutboundError::permanent(format!(
+                "the host has a private or special address, and the operator does not allow its network: see the \
+                 setting {}",
+                allowed.setting
+            )));
         }
-        Err(failure)
+        Ok(dial(&found, self.settings.connect_timeout).await?)
     }
 
     /// Returns the addresses of a host.
@@ -272,44 +279,31 @@ impl Connector {
     }
 }
 
-/// Connects to the server of a URL, for the HTTP client.
-impl Service<Uri> for Connector {
-    type Response = OutboundStream;
-    type Error = io::Error;
-    type Future = Pin<Box<dyn Future<Output = io::Result<OutboundStream>> + Send>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, url: Uri) -> Self::Future {
-        let connector = self.clone();
-        Box::pin(async move {
-            timeout(OUTBOUND_TIMEOUT, connector.connect_to_url(&url))
-                .await
-                .unwrap_or_else(|_| Err(timed_out()))
-        })
-    }
-}
-
-fn timed_out() -> io::Error {
-    io::Error::new(ErrorKind::TimedOut, "the connection timed out")
+fn server_name(host: &str) -> Result<ServerName<'static>, OutboundError> {
+    ServerName::try_from(without_brackets(host).to_owned())
+        .map_err(|_| OutboundError::temporary("the URL has an invalid host"))
 }
 
 fn is_https(url: &Uri) -> bool {
     url.scheme_str() == Some("https")
 }
 
-fn without_brackets(host: &str) -> &str {
+pub(super) fn without_brackets(host: &str) -> &str {
     host.trim_start_matches('[').trim_end_matches(']')
 }
 
-fn add_certificates(roots: &mut RootCertStore, path: &Path) -> Result<(), String> {
-    for certificate in filegrid_common::key_file::certificates(path)? {
-        let added = roots.add(certificate);
-        added.map_err(|error| format!("cannot load {}: {error}", path.display()))?;
+fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
+    let certificates = filegrid_common::key_file::certificates(path)?;
+    let is_malformed =
+        |certificate: &CertificateDer| RootCertStore::empty().add(certificate.clone()).is_err();
+    match certificates.iter().position(is_malformed) {
+        Some(index) => Err(format!(
+            "cannot load {}: certificate {} is malformed",
+            path.display(),
+            index + 1
+        )),
+        None => Ok(certificates),
     }
-    Ok(())
 }
 
 #[cfg(test)]
@@ -320,7 +314,12 @@ mod tests {
 
     fn connector(networks: &[&str]) -> Connector {
         let networks: Vec<_> = networks.iter().map(|network| (*network).to_owned()).collect();
-        Connector::new(AllowedNetworks::parse(&networks).unwrap(), None, None).unwrap()
+        Connector::new(
+            AllowedNetworks::parse("webhook_networks", &networks).unwrap(),
+            None,
+            None,
+        )
+        .unwrap()
     }
 
     #[tokio::test]
@@ -339,8 +338,11 @@ mod tests {
         ] {
             // A resolver may also reject unusual forms.
             let error = refusing.connect(host, port).await.unwrap_err();
-            let kinds = [ErrorKind::PermissionDenied, ErrorKind::NotFound];
-            assert!(kinds.contains(&error.kind()), "{host}: {error}");
+            let causes = ["webhook_networks", "cannot resolve"];
+            assert!(
+                causes.iter().any(|cause| error.text.contains(cause)),
+                "{host}: {error}"
+            );
         }
         connector(&["127.0.0.0/8"])
             .connect("127.0.0.1", port)
@@ -352,12 +354,9 @@ mod tests {
     async fn only_allowed_addresses_of_a_host_are_used() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
-        let connector = connector(&[]);
-        let none = connector.connect_to_allowed("127.0.0.1", port, |_| false).await;
-        assert_eq!(none.unwrap_err().kind(), ErrorKind::PermissionDenied);
-        let stream = connector
-            .connect_to_allowed("localhost", port, |address| address.is_ipv4())
-            .await;
+        let none = connector(&["::1"]).connect("127.0.0.1", port).await;
+        assert!(none.unwrap_err().text.contains("does not allow its network"));
+        let stream = connector(&["127.0.0.1"]).connect("localhost", port).await;
         assert!(stream.unwrap().peer_addr().unwrap().is_ipv4());
     }
 

@@ -1,4 +1,4 @@
-//! Connects to other servers: receivers of webhooks and calls, storage targets, and the ACME authority.
+//! Opens all connections to servers outside of the cluster, and describes their failures.
 //!
 //! It must not know files, events or users.
 //!
@@ -8,6 +8,9 @@
 pub mod acme;
 mod address;
 mod connector;
+mod dial;
+mod error;
+mod http_client;
 mod idle_timeout;
 pub mod limits;
 mod proxy;
@@ -17,7 +20,9 @@ mod stream;
 
 pub use self::address::AllowedNetworks;
 pub use self::connector::Connector;
+pub use self::error::{OutboundError, RequestStage};
+pub use self::http_client::{ConnectionPool, OutboundClient};
 pub use self::proxy::HttpProxy;
-pub use self::response::{retry_after_ms, root_cause, shorten};
+pub use self::response::{describe_status, is_forwarded, next_bytes, read_body, retry_after_ms, shorten};
 pub use self::signature::sign;
-pub use self::stream::{OutboundStream, ReuseMark};
+pub use self::stream::ByteStream;

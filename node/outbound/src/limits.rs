@@ -3,9 +3,13 @@
 use std::time::Duration;
 
 /// Timeout of one address when the node connects to a server of a customer.
-///
-/// Afterwards the next address of the host is tried.
 pub(crate) const OUTBOUND_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time after which the next address of a host is tried beside the earlier ones (RFC 8305, section 5).
+pub(crate) const OUTBOUND_ATTEMPT_DELAY: Duration = Duration::from_millis(250);
+/// Addresses of a host that are tried. A customer's name server could return thousands of strangers.
+pub(crate) const OUTBOUND_ADDRESSES_MAX_COUNT: usize = 8;
+/// Longest part of a reply that an error quotes. Errors are stored with jobs and deliveries.
+pub(crate) const OUTBOUND_QUOTE_MAX_BYTES: usize = 200;
 /// Timeout of a connection to a server of a customer, including name resolution and TLS handshake.
 pub const OUTBOUND_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time without a single byte after which such a connection is closed.

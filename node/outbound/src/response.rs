@@ -1,19 +1,83 @@
-//! Parts of HTTP responses and errors that all clients of other servers use.
+//! Parts of HTTP responses that all clients of other servers use.
 
-use std::error::Error as StdError;
-
+use bytes::Bytes;
 use filegrid_common::calendar::parse_http_date;
-use hyper::HeaderMap;
+use http_body_util::BodyExt as _;
+use hyper::body::Incoming;
+use hyper::ext::ReasonPhrase;
 use hyper::header::RETRY_AFTER;
+use hyper::http::response::Parts;
+use hyper::{HeaderMap, StatusCode};
 
-/// Returns the text of the first cause of an error. Those above it name only layers of the client.
-#[must_use]
-pub fn root_cause(error: &dyn StdError) -> String {
-    let mut cause = error;
-    while let Some(deeper) = cause.source() {
-        cause = deeper;
+use crate::OutboundError;
+use crate::limits::OUTBOUND_QUOTE_MAX_BYTES;
+use crate::proxy::advice_for;
+use crate::stream::ConnectionFacts;
+
+/// Returns the next piece of a body; `None` at its end.
+///
+/// # Errors
+///
+/// The reason why the body is incomplete.
+pub async fn next_bytes(body: &mut Incoming) -> Result<Option<Bytes>, OutboundError> {
+    let frame = body
+        .frame()
+        .await
+        .transpose()
+        .map_err(|error| OutboundError::of(&error))?;
+    Ok(frame.map(|frame| frame.into_data().unwrap_or_default()))
+}
+
+/// Reads a body until it ends, or until `bytes` has the length `max_bytes`.
+///
+/// # Errors
+///
+/// The reason why the body is incomplete. `bytes` keeps what has arrived.
+pub async fn read_body(
+    mut body: Incoming,
+    bytes: &mut Vec<u8>,
+    max_bytes: usize,
+) -> Result<(), OutboundError> {
+    while bytes.len() < max_bytes
+        && let Some(mut piece) = next_bytes(&mut body).await?
+    {
+        piece.truncate(max_bytes - bytes.len());
+        bytes.extend_from_slice(&piece);
     }
-    cause.to_string()
+    Ok(())
+}
+
+/// Returns true if the outbound proxy has read the request, and so may have written the response.
+#[must_use]
+pub fn is_forwarded(head: &Parts) -> bool {
+    head.extensions
+        .get::<ConnectionFacts>()
+        .is_some_and(|facts| facts.is_proxied)
+}
+
+/// Returns a text such as `status 403`, which names the outbound proxy if that may have sent it.
+#[must_use]
+pub fn describe_status(head: &Parts) -> String {
+    let status = head.status.as_u16();
+    if !is_forwarded(head) {
+        return format!("status {status}");
+    }
+    let usual = head.status.canonical_reason().unwrap_or_default().as_bytes();
+    let reason = quote(head.extensions.get().map_or(usual, ReasonPhrase::as_bytes));
+    let sender = match head.status {
+        StatusCode::PROXY_AUTHENTICATION_REQUIRED => "the outbound proxy",
+        _ => "the outbound proxy or the server behind it",
+    };
+    format!(
+        "status {status} {reason} from {sender}{}",
+        advice_for(head.status.as_str())
+    )
+}
+
+/// Returns the beginning of a reply on one line, in quotation marks.
+pub(super) fn quote(reply: &[u8]) -> String {
+    let text = shorten(&String::from_utf8_lossy(reply), OUTBOUND_QUOTE_MAX_BYTES);
+    format!("\"{}\"", text.split_whitespace().collect::<Vec<_>>().join(" "))
 }
 
 /// Returns the time until `Retry-After` (RFC 9110, section 10.2.3): a number of seconds, or a date.

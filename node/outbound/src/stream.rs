@@ -6,27 +6,25 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 
-use hyper::Request;
 use hyper::rt::{Read, ReadBufCursor, Write};
-use hyper_util::client::legacy;
 use hyper_util::client::legacy::connect::{Connected, Connection};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 /// Bytes of a TCP or TLS connection.
-trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin {}
+pub trait ByteStream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
 
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> ByteStream for T {}
+impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> ByteStream for T {}
 
 /// Stream to a server.
-pub struct OutboundStream {
+pub(super) struct OutboundStream {
     bytes: TokioIo<Box<dyn ByteStream>>,
     /// True if an HTTP proxy reads the requests, which then need the whole URL.
     is_proxied: bool,
 }
 
 impl OutboundStream {
-    pub(super) fn new(bytes: impl AsyncRead + AsyncWrite + Send + Unpin + 'static, is_proxied: bool) -> Self {
+    pub(super) fn new(bytes: impl ByteStream + 'static, is_proxied: bool) -> Self {
         Self {
             bytes: TokioIo::new(Box::new(bytes)),
             is_proxied,
@@ -34,36 +32,35 @@ impl OutboundStream {
     }
 }
 
-/// Mark of a kept connection, which each response and error of it carries.
-#[derive(Debug, Clone, Default)]
-pub struct ReuseMark(Arc<AtomicBool>);
+/// Facts about a connection, which each of its responses and errors carries.
+#[derive(Debug, Clone)]
+pub(super) struct ConnectionFacts {
+    pub(super) is_proxied: bool,
+    has_responded: Arc<AtomicBool>,
+}
 
-impl ReuseMark {
-    /// Notes that the server has answered a request on this connection.
-    pub fn set(&self) {
-        self.0.store(true, Ordering::Relaxed);
+impl ConnectionFacts {
+    pub(super) fn note_response(&self) {
+        self.has_responded.store(true, Ordering::Relaxed);
     }
 
-    /// Returns true if an error concerns a connection on which the server has answered an earlier request.
-    ///
-    /// The server may have closed it just when the next request arrived.
-    #[must_use]
-    pub fn is_in(error: &legacy::Error) -> bool {
-        let Some(connection) = error.connect_info() else {
-            return false;
-        };
-        let mut marks = Request::new(());
-        connection.get_extras(marks.extensions_mut());
-        let mark = marks.extensions().get::<Self>();
-        mark.is_some_and(|mark| mark.0.load(Ordering::Relaxed))
+    /// Returns true if the server has answered an earlier request on this connection.
+    pub(super) fn has_responded(&self) -> bool {
+        self.has_responded.load(Ordering::Relaxed)
     }
 }
 
 impl Connection for OutboundStream {
     fn connected(&self) -> Connected {
-        Connected::new()
-            .proxy(self.is_proxied)
-            .extra(ReuseMark::default())
+        let connected = Connected::new().proxy(self.is_proxied).extra(ConnectionFacts {
+            is_proxied: self.is_proxied,
+            has_responded: Arc::default(),
+        });
+        if self.is_proxied {
+            // Never reused: tinyproxy reads only the first request, and passes on later ones with the proxy's password.
+            connected.poison();
+        }
+        connected
     }
 }
 

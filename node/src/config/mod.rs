@@ -219,8 +219,6 @@ fn check(mut raw: RawConfig) -> Result<Config, String> {
     let proxies =
         Proxies::parse(&raw.trusted_proxies).map_err(|error| format!("trusted_proxies: {error}"))?;
     let proxies = Arc::new(proxies);
-    let webhook_networks = AllowedNetworks::parse(&raw.webhook_networks)
-        .map_err(|error| format!("webhook_networks: {error}"))?;
     Ok(Config {
         data: raw.data.clone(),
         is_passive: false,
@@ -244,11 +242,10 @@ fn check(mut raw: RawConfig) -> Result<Config, String> {
         },
         external_url: external_url(&raw.external_url)?,
         public_ports: public_ports(&raw),
-        webhook_networks,
+        webhook_networks: AllowedNetworks::parse("webhook_networks", &raw.webhook_networks)?,
         target_networks: target_networks(&raw)?,
-        provider_networks: AllowedNetworks::parse(&raw.provider_networks)
-            .map_err(|error| format!("provider_networks: {error}"))?,
-        outbound_proxy: outbound_proxy(&raw.outbound_proxy)?,
+        provider_networks: AllowedNetworks::parse("provider_networks", &raw.provider_networks)?,
+        outbound_proxy: outbound_proxy(&raw.outbound_proxy, &raw.outbound_no_proxy)?,
         mail: MailSettings::parse(&raw.smtp_url, &raw.smtp_from, &raw.mail_domains)?
             .map(|mail| mail.with_oauth(&raw.smtp_oauth_url))
             .transpose()?,
@@ -449,16 +446,17 @@ fn target_networks(raw: &RawConfig) -> Result<AllowedNetworks, String> {
         let relative = relative.display();
         return Err(format!("target_directories: {relative} is not an absolute path"));
     }
-    AllowedNetworks::parse(&raw.target_networks).map_err(|error| format!("target_networks: {error}"))
+    AllowedNetworks::parse("target_networks", &raw.target_networks)
 }
 
-/// Parses the URL of the outbound proxy; `None` if it is empty.
-fn outbound_proxy(url: &str) -> Result<Option<HttpProxy>, String> {
+/// Parses the URL and the exceptions of the outbound proxy; `None` if the URL is empty.
+fn outbound_proxy(url: &str, exceptions: &[String]) -> Result<Option<HttpProxy>, String> {
     if url.is_empty() {
         return Ok(None);
     }
-    let proxy = HttpProxy::parse(url).map(Some);
-    proxy.map_err(|error| format!("outbound_proxy: {error}"))
+    let proxy = HttpProxy::parse(url).map_err(|error| format!("outbound_proxy: {error}"))?;
+    let proxy = proxy.except(exceptions).map(Some);
+    proxy.map_err(|error| format!("outbound_no_proxy: {error}"))
 }
 
 /// Parses the listening address of a service; `None` for `off`.

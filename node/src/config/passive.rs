@@ -36,6 +36,7 @@ pub(super) fn restrict(raw: RawConfig) -> Result<RawConfig, String> {
         target_networks: raw.target_networks,
         target_directories: raw.target_directories,
         outbound_proxy: raw.outbound_proxy,
+        outbound_no_proxy: raw.outbound_no_proxy,
         outbound_ca: raw.outbound_ca,
         shards: raw.shards,
         durability: raw.durability,

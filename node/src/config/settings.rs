@@ -160,7 +160,9 @@ pub struct RawConfig {
     pub target_directories: Vec<PathBuf>,
     /// URL of the proxy for webhooks, storage targets and ACME; if empty, the node connects directly.
     pub outbound_proxy: String,
-    /// File with further certificate authorities of webhooks, storage targets and ACME.
+    /// Hosts that the node reaches without that proxy.
+    pub outbound_no_proxy: Vec<String>,
+    /// File with further trusted certificates of authorities or servers, for all outbound connections.
     pub outbound_ca: PathBuf,
     /// URL of the mail server; if empty, the node sends no mails.
     pub smtp_url: String,
@@ -267,6 +269,7 @@ impl Default for RawConfig {
             provider_networks: Vec::new(),
             target_directories: Vec::new(),
             outbound_proxy: String::new(),
+            outbound_no_proxy: Vec::new(),
             outbound_ca: PathBuf::new(),
             smtp_url: String::new(),
             smtp_oauth_url: String::new(),

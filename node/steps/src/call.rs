@@ -1,6 +1,5 @@
 //! The step `call`: posts each file to a program of the customer, which passes, converts or refuses it.
 
-use std::future::poll_fn;
 use std::io::BufRead as _;
 use std::ops::Range;
 use std::pin::Pin;
@@ -14,14 +13,13 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use filegrid_base::clock;
 use filegrid_jobs::{Limit, Turns};
-use filegrid_outbound::{Connector, root_cause, shorten, sign};
-use hyper::body::{Body, Frame, Incoming, SizeHint};
-use hyper::header::{
-    ACCEPT_ENCODING, CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_TYPE, PROXY_AUTHORIZATION, USER_AGENT,
+use filegrid_outbound::{
+    ConnectionPool, Connector, OutboundClient, OutboundError, describe_status, is_forwarded, next_bytes,
+    read_body, shorten, sign,
 };
+use hyper::body::{Body, Frame, Incoming, SizeHint};
+use hyper::header::{ACCEPT_ENCODING, CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_TYPE};
 use hyper::{Request, Response, Uri};
-use hyper_util::client::legacy::Client;
-use hyper_util::rt::TokioExecutor;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::content::{Cancellation, ContentReader, Pieces, StepContent, StepFile};
@@ -102,33 +100,27 @@ impl Caller {
         let hash = move |cancellation: &Cancellation| content_digest(&*content, cancellation);
         let digest = self.threads.run(job.association, hash).await?;
         let (id, time_s) = (call_id(job, index, &file.name), clock::now_s());
-        let mut request = Request::post(url.clone())
+        let request = Request::post(url)
             .header(CONTENT_TYPE, "application/octet-stream")
             .header(CONTENT_LENGTH, file.content.size())
             .header(CONTENT_DISPOSITION, disposition(&file.name))
             .header(ACCEPT_ENCODING, "identity")
-            .header(USER_AGENT, concat!("filegrid/", env!("CARGO_PKG_VERSION")))
             .header("webhook-signature", sign(&[secret], &id, time_s, &digest))
             .header("webhook-timestamp", time_s)
             .header("webhook-id", id)
             .header("content-digest", digest);
-        if let Some(authorization) = self.connector.proxy_authorization(&url) {
-            request = request.header(PROXY_AUTHORIZATION, authorization);
-        }
         let request = request.body(FileBody(Pieces::new(&file.content)));
         let request =
             request.map_err(|error| StepError::permanent(format!("the request is invalid: {error}")))?;
         let silence = Duration::from_secs(step.timeout_seconds.into());
         let connector = self.connector.for_customer().with_idle_timeout(silence);
-        let client = Client::builder(TokioExecutor::new())
-            .pool_max_idle_per_host(0)
-            .build(connector);
-        client.request(request).await.map_err(|error| failed(&error))
+        let client = OutboundClient::new(connector, ConnectionPool::NONE);
+        client.send(request).await.map_err(failed)
     }
 }
 
-fn failed(error: &dyn std::error::Error) -> StepError {
-    let cause = shorten(&root_cause(error), CALL_REASON_MAX_BYTES);
+fn failed(error: OutboundError) -> StepError {
+    let cause = shorten(&error.text, CALL_REASON_MAX_BYTES);
     StepError::temporary(format!(
         "the call has failed: {cause}; check the program, url and timeoutSeconds"
     ))
@@ -139,24 +131,30 @@ async fn receive(
     response: Response<Incoming>,
     spool: &mut SpoolWriter,
 ) -> Result<Option<Range<u64>>, StepError> {
-    let (status, mut body) = (response.status().as_u16(), response.into_body());
-    match status {
+    let (head, mut body) = response.into_parts();
+    match head.status.as_u16() {
         204 => Ok(None),
         200 => {
             let start = spool.size();
-            while let Some(bytes) = next_bytes(&mut body).await? {
+            while let Some(bytes) = next_bytes(&mut body).await.map_err(failed)? {
                 spool.write(bytes).await?;
             }
             Ok(Some(start..spool.size()))
         }
         422 => {
-            let reason = read_reason(&mut body).await;
+            let reason = read_reason(body).await;
             Err(StepError::permanent(format!(
                 "the program has refused it{reason}"
             )))
         }
-        _ => {
-            let reason = read_reason(&mut body).await;
+        _ if is_forwarded(&head) => {
+            let (status, reason) = (describe_status(&head), read_reason(body).await);
+            Err(StepError::temporary(format!(
+                "the call has failed with {status}{reason}"
+            )))
+        }
+        status => {
+            let reason = read_reason(body).await;
             Err(StepError::temporary(format!(
                 "the program has replied {status} instead of 200, 204 or 422{reason}"
             )))
@@ -164,20 +162,11 @@ async fn receive(
     }
 }
 
-async fn next_bytes(body: &mut Incoming) -> Result<Option<Bytes>, StepError> {
-    let frame = poll_fn(|context| Pin::new(&mut *body).poll_frame(context)).await;
-    let frame = frame.transpose().map_err(|error| failed(&error))?;
-    Ok(frame.map(|frame| frame.into_data().unwrap_or_default()))
-}
-
 /// Returns the beginning of a reply after a colon, or nothing if it is empty.
-async fn read_reason(body: &mut Incoming) -> String {
+async fn read_reason(body: Incoming) -> String {
     let mut reply = Vec::new();
-    while reply.len() < CALL_REASON_MAX_BYTES
-        && let Ok(Some(bytes)) = next_bytes(body).await
-    {
-        reply.extend_from_slice(&bytes);
-    }
+    // The status alone describes the refusal if the rest is lost.
+    let _ = read_body(body, &mut reply, CALL_REASON_MAX_BYTES).await;
     match shorten(&String::from_utf8_lossy(&reply), CALL_REASON_MAX_BYTES).trim() {
         "" => String::new(),
         reason => format!(": {reason}"),

@@ -90,7 +90,7 @@ impl StepRunner {
             secrets: options.secrets,
             scanner: options
                 .scanner
-                .map(|address| Scanner::new(address, options.scanner_max_bytes)),
+                .map(|address| Scanner::new(address, options.scanner_max_bytes, &connector)),
             caller: Caller::new(connector, &directory, &threads),
             directory,
             threads,

@@ -11,14 +11,14 @@ use std::time::Instant;
 
 use filegrid_base::clock;
 use filegrid_jobs::{Limit, Turns};
-use filegrid_outbound::shorten;
+use filegrid_outbound::{Connector, OutboundError, shorten};
 use filegrid_tree::AssociationId;
 use hyper::http::uri::Authority;
 use parking_lot::Mutex;
 use tokio::io::{
     AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
 };
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::UnixStream;
 use tokio::time::timeout;
 
 use crate::content::{Pieces, StepContent, StepFile};
@@ -40,7 +40,7 @@ const PROBE_DEPTH: usize = 128;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ScannerAddress {
     /// Host and port.
-    Tcp(String),
+    Tcp(String, u16),
     /// Path of a Unix socket.
     Unix(PathBuf),
 }
@@ -70,17 +70,17 @@ impl ScannerAddress {
             Some(_) if !authority.host().is_empty() => authority.port_u16(),
             _ => None,
         };
-        Ok(Some(Self::Tcp(format!(
-            "{}:{}",
-            authority.host(),
-            port.ok_or_else(wrong)?
-        ))))
+        Ok(Some(Self::Tcp(
+            authority.host().to_owned(),
+            port.ok_or_else(wrong)?,
+        )))
     }
 }
 
 /// The operator's scanner, which all associations share.
 pub(crate) struct Scanner {
     address: ScannerAddress,
+    connector: Connector,
     max_bytes: u64,
     turns: Arc<Turns>,
     /// Time of the last successful probe.
@@ -90,9 +90,10 @@ pub(crate) struct Scanner {
 }
 
 impl Scanner {
-    pub(crate) fn new(address: ScannerAddress, max_bytes: u64) -> Self {
+    pub(crate) fn new(address: ScannerAddress, max_bytes: u64, connector: &Connector) -> Self {
         Self {
             address,
+            connector: connector.for_own_service(SCANNER_TIMEOUT),
             max_bytes,
             turns: Turns::new(Limit::Fixed {
                 all: SCANS_MAX_COUNT,
@@ -153,9 +154,8 @@ impl Scanner {
     async fn ask(&self, content: &Arc<dyn StepContent>) -> Result<Option<String>, StepError> {
         let ask = async {
             match &self.address {
-                ScannerAddress::Tcp(address) => {
-                    let stream = TcpStream::connect(address).await.map_err(unreachable)?;
-                    stream.set_nodelay(true).map_err(unreachable)?;
+                ScannerAddress::Tcp(host, port) => {
+                    let stream = self.connector.connect(host, *port).await.map_err(unreachable)?;
                     exchange(stream, content).await
                 }
                 ScannerAddress::Unix(path) => {
@@ -164,12 +164,13 @@ impl Scanner {
             }
         };
         let reply = timeout(SCANNER_TIMEOUT, ask).await;
-        reply.map_err(|_| unreachable(io::ErrorKind::TimedOut.into()))?
+        reply.map_err(|_| unreachable(io::Error::from(io::ErrorKind::TimedOut)))?
     }
 }
 
 /// The text has no address, which customers must not learn.
-fn unreachable(error: io::Error) -> StepError {
+fn unreachable(error: impl Into<OutboundError>) -> StepError {
+    let error = error.into();
     StepError::temporary(format!(
         "the scanner does not reply: {error}; the operator must check it"
     ))

@@ -112,7 +112,7 @@ impl WebhookService {
         let (allowed, proxy) = (options.allowed.clone(), options.proxy.clone());
         let connector = Connector::new(allowed, proxy, options.ca.as_deref())
             .map_err(|error| format!("outbound_ca: {error}"))?;
-        let mailer = Mailer::new(options.mail.clone(), options.ca.as_deref(), connector.clone())?;
+        let mailer = Mailer::new(options.mail.clone(), &connector);
         let kind = Webhooks::new(&options, connector, mailer);
         let supervisor = Supervisor::new(kind, options.registrar.registry(), &options.events, options.node);
         let running = Arc::clone(&supervisor);

@@ -54,3 +54,7 @@ pub(crate) const MAIL_STORE_WAIT_MS: i64 = 5000;
 pub(crate) const RESET_INTERVAL_MS: i64 = 300_000;
 /// Accounts that get such a mail from one node in that time.
 pub(crate) const RESETS_WAITING_MAX_COUNT: usize = 1000;
+/// First pause before such a mail is repeated. A person waits for it.
+pub(crate) const RESET_RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// Longest of these pauses, which double. Greylisting ends after a few minutes.
+pub(crate) const RESET_RETRY_PAUSE_MAX: Duration = Duration::from_secs(60);

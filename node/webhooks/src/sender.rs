@@ -1,32 +1,31 @@
 //! Sends messages to receivers by HTTP, as Standard Webhooks 1.0.0 requires.
 
-use std::future::poll_fn;
-use std::pin::Pin;
 use std::time::Duration;
 
 use filegrid_base::clock;
-use filegrid_outbound::{Connector, ReuseMark, retry_after_ms, root_cause, shorten, sign};
-use hyper::body::{Body as _, Incoming};
-use hyper::header::{CONTENT_TYPE, PROXY_AUTHORIZATION, USER_AGENT};
+use filegrid_outbound::{
+    ConnectionPool, Connector, OutboundClient, RequestStage, describe_status, read_body, retry_after_ms,
+    shorten, sign,
+};
+use hyper::body::Incoming;
+use hyper::header::CONTENT_TYPE;
 use hyper::{Request, Response, Uri};
-use hyper_util::client::legacy::Client;
-use hyper_util::rt::{TokioExecutor, TokioTimer};
 use tokio::time::timeout;
 
 use super::delivery::DeliveryAttempt;
 use crate::limits::{WEBHOOK_REPLY_MAX_BYTES, WEBHOOK_TIMEOUT};
 
-/// Time that an idle connection is kept. Common servers close theirs after 5 to 75 seconds.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Idle connections to one receiver.
-const IDLE_MAX_COUNT: usize = 8;
-/// Largest head of a response.
-const HEAD_MAX_BYTES: usize = 32 << 10;
+const POOL: ConnectionPool = ConnectionPool {
+    // Common servers close an idle connection after 5 to 75 seconds.
+    idle_timeout: Duration::from_secs(30),
+    idle_max_count: 8,
+    buffer_max_bytes: Some(32 << 10),
+};
 /// Time for the body of a response. Its status alone decides.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longest body that is read to keep the connection.
 const REPLY_READ_MAX_BYTES: usize = 64 << 10;
-/// Longest text of an error. Some contain long texts, such as all names in a certificate.
+/// Longest text of an error. Some quote a long reply.
 pub(super) const ERROR_MAX_BYTES: usize = 512;
 
 /// A message to a receiver.
@@ -53,19 +52,14 @@ pub(super) struct SendResult {
 
 /// Sends messages over kept connections. Must be used inside a tokio runtime.
 pub(super) struct HttpSender {
-    connector: Connector,
-    client: Client<Connector, String>,
+    client: OutboundClient,
 }
 
 impl HttpSender {
     pub(super) fn new(connector: Connector) -> Self {
-        let client = Client::builder(TokioExecutor::new())
-            .pool_timer(TokioTimer::new())
-            .pool_idle_timeout(IDLE_TIMEOUT)
-            .pool_max_idle_per_host(IDLE_MAX_COUNT)
-            .http1_max_buf_size(HEAD_MAX_BYTES)
-            .build(connector.clone());
-        Self { connector, client }
+        Self {
+            client: OutboundClient::new(connector, POOL),
+        }
     }
 
     /// Sends a message once. Redirects are failures.
@@ -89,17 +83,18 @@ impl HttpSender {
         let mut wait_ms = None;
         match response {
             Ok(response) => {
-                let status = response.status();
+                let (head, body) = response.into_parts();
+                let status = head.status;
                 attempt.status = Some(status.as_u16());
                 attempt.error = if status.is_success() {
                     None
                 } else if status.is_redirection() {
-                    Some(format!("status {}: redirects are not followed", status.as_u16()))
+                    Some(format!("{}: redirects are not followed", describe_status(&head)))
                 } else {
-                    wait_ms = retry_after_ms(response.headers(), clock::now_ms());
-                    Some(format!("status {}", status.as_u16()))
+                    wait_ms = retry_after_ms(&head.headers, clock::now_ms());
+                    Some(describe_status(&head))
                 };
-                attempt.reply = read_reply(response.into_body(), WEBHOOK_REPLY_MAX_BYTES).await;
+                attempt.reply = read_reply(body).await;
             }
             Err(error) => attempt.error = Some(shorten(&error, ERROR_MAX_BYTES)),
         }
@@ -112,72 +107,40 @@ impl HttpSender {
     }
 
     async fn request(&self, message: &Message) -> Result<Response<Incoming>, String> {
-        let mut response = self.client.request(self.build(message)?).await;
+        let mut response = self.client.send(Self::build(message)?).await;
         // The receiver may close a kept connection just when the next request arrives.
-        if response.as_ref().is_err_and(ReuseMark::is_in) {
-            response = self.client.request(self.build(message)?).await;
+        if matches!(&response, Err(error) if error.stage == Some(RequestStage::OnKeptConnection)) {
+            response = self.client.send(Self::build(message)?).await;
         }
-        let response = response.map_err(|error| root_cause(&error))?;
-        if let Some(mark) = response.extensions().get::<ReuseMark>() {
-            mark.set();
-        }
-        Ok(response)
+        response.map_err(|error| error.text)
     }
 
-    /// Posts a form, and returns the body of the response, whatever its status.
-    pub(super) async fn post_form(&self, url: &Uri, form: String) -> Result<String, String> {
-        let mut request = Request::post(url).header(CONTENT_TYPE, "application/x-www-form-urlencoded");
-        if let Some(authorization) = self.connector.proxy_authorization(url) {
-            request = request.header(PROXY_AUTHORIZATION, authorization);
-        }
-        let request = request.body(form).map_err(|error| error.to_string())?;
-        let response = timeout(WEBHOOK_TIMEOUT, self.client.request(request)).await;
-        let response = response
-            .map_err(|_| "no response in time")?
-            .map_err(|error| root_cause(&error))?;
-        Ok(read_reply(response.into_body(), REPLY_READ_MAX_BYTES).await)
-    }
-
-    fn build(&self, message: &Message) -> Result<Request<String>, String> {
+    fn build(message: &Message) -> Result<Request<String>, String> {
         let url = message
             .url
             .parse::<Uri>()
             .map_err(|error| format!("the URL is invalid: {error}"))?;
         let time_s = clock::now_s();
-        let mut request = Request::post(url.clone())
+        let request = Request::post(url)
             .header(CONTENT_TYPE, message.content_type)
-            .header(USER_AGENT, concat!("filegrid/", env!("CARGO_PKG_VERSION")))
             .header("webhook-id", message.id.as_str())
             .header("webhook-timestamp", time_s)
             .header(
                 "webhook-signature",
                 sign(&message.secrets, &message.id, time_s, &message.body),
             );
-        if let Some(authorization) = self.connector.proxy_authorization(&url) {
-            request = request.header(PROXY_AUTHORIZATION, authorization);
-        }
         let request = request.body(message.body.clone());
         request.map_err(|error| format!("cannot create the request: {error}"))
     }
 }
 
 /// Reads the first kilobyte of a response, and discards the rest if it is short.
-async fn read_reply(mut body: Incoming, max_bytes: usize) -> String {
+async fn read_reply(body: Incoming) -> String {
     let mut reply = Vec::new();
-    let read = async {
-        let mut read_bytes = 0;
-        while read_bytes < REPLY_READ_MAX_BYTES
-            && let Some(Ok(frame)) = poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await
-        {
-            let Some(bytes) = frame.data_ref() else { continue };
-            read_bytes += bytes.len();
-            let room = max_bytes.saturating_sub(reply.len()).min(bytes.len());
-            reply.extend_from_slice(bytes.get(..room).unwrap_or_default());
-        }
-    };
     // Without the end of the body, the connection is closed.
-    let _ = timeout(REPLY_TIMEOUT, read).await;
-    shorten(&String::from_utf8_lossy(&reply), max_bytes)
+    let _ = timeout(REPLY_TIMEOUT, read_body(body, &mut reply, REPLY_READ_MAX_BYTES)).await;
+    reply.truncate(WEBHOOK_REPLY_MAX_BYTES);
+    shorten(&String::from_utf8_lossy(&reply), WEBHOOK_REPLY_MAX_BYTES)
 }
 
 #[cfg(test)]
@@ -190,7 +153,7 @@ mod tests {
 
     /// Sends a message to a receiver that closes each connection after one of these responses.
     async fn send(responses: &[&str]) -> (SendResult, Vec<String>) {
-        let networks = AllowedNetworks::parse(&["127.0.0.0/8".to_owned()]).unwrap();
+        let networks = AllowedNetworks::parse("webhook_networks", &["127.0.0.0/8".to_owned()]).unwrap();
         let sender = HttpSender::new(Connector::new(networks, None, None).unwrap());
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let message = Message {

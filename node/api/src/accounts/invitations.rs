@@ -55,6 +55,30 @@ struct Token {
     expires_at: i64,
 }
 
+impl Token {
+    fn new(account: &Account, id: Option<Uuid>, expires_at: i64) -> Self {
+        Self {
+            association: account.association,
+            account: account.id,
+            id,
+            credentials: id.map_or_else(|| digest_of(account), |_| String::new()),
+            expires_at,
+        }
+    }
+
+    /// Returns the account; `None` if the link has ended.
+    fn open_account(&self, registry: &Registry) -> Option<Arc<Account>> {
+        let (state, now_ms) = (registry.association_state(self.association)?, clock::now_ms());
+        let account = registry.account(self.association, self.account)?;
+        let is_current = match self.id {
+            Some(id) => account.logins.open_invitation(now_ms)?.id == id,
+            None => digest_of(account) == self.credentials,
+        };
+        let is_active = state.association().enabled && account.is_active(now_ms);
+        (is_active && is_current && now_ms < self.expires_at).then(|| Arc::clone(account))
+    }
+}
+
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct InvitationRequest {
@@ -154,20 +178,8 @@ pub(crate) fn own_password_length(registry: &Registry, association: AssociationI
 }
 
 /// Returns the link for an account. Its token is in the fragment, which reaches no server and no log.
-fn link_to(
-    registrar: &RegistryWriter,
-    account: &Account,
-    base_url: &str,
-    (id, expires_at): (Option<Uuid>, i64),
-) -> Result<String, Error> {
-    let token = Token {
-        association: account.association,
-        account: account.id,
-        id,
-        credentials: id.map_or_else(|| digest_of(account), |_| String::new()),
-        expires_at,
-    };
-    let token = registrar.secrets().seal(CONTEXT, &to_json(&token)?)?;
+fn link_to(registrar: &RegistryWriter, token: &Token, base_url: &str) -> Result<String, Error> {
+    let token = registrar.secrets().seal(CONTEXT, &to_json(token)?)?;
     Ok(format!("{base_url}/#invitation={token}"))
 }
 
@@ -261,7 +273,7 @@ pub(crate) async fn invite(
     }
     let issuer_end = id.and_then(|_| registry.issuer_expires_at(account.association, &issuer));
     let expires_at = (author.time_ms + INVITATION_LIFETIME_MS).min(issuer_end.unwrap_or(i64::MAX));
-    let url = link_to(registrar, &account, &connection.url, (id, expires_at))?;
+    let url = link_to(registrar, &Token::new(&account, id, expires_at), &connection.url)?;
     let mail = mail_with((&registry, connection), &account, (&url, expires_at), false);
     let mail = mail.filter(|mail| request.send != Some(false) && mails.can_mail(&mail.to));
     let sent_to = mail.as_ref().map(|mail| mail.to.clone());
@@ -377,9 +389,12 @@ async fn send_reset(
         }
         _ => (None, expires_at),
     };
-    let url = link_to(registrar, account, &connection.url, (id, expires_at))?;
+    let token = Token::new(account, id, expires_at);
+    let url = link_to(registrar, &token, &connection.url)?;
     if let Some(mail) = mail_with((&registry, connection), account, (&url, expires_at), true) {
-        mails.send_mail_later(mail);
+        let cache = Arc::clone(registrar.registry());
+        let is_link_valid = move || token.open_account(&cache.current()).is_some();
+        mails.send_mail_later(mail, Box::new(is_link_valid));
     }
     Ok(())
 }
@@ -541,19 +556,7 @@ impl Api {
     ) -> Result<(Arc<Account>, Option<Uuid>), Error> {
         let json = self.secrets.unseal(CONTEXT, token).ok();
         let invitation = json.and_then(|json| serde_json::from_slice::<Token>(&json).ok());
-        let now_ms = clock::now_ms();
-        let account = invitation
-            .filter(|invitation| now_ms < invitation.expires_at)
-            .and_then(|invitation| {
-                let state = registry.association_state(invitation.association)?;
-                let account = registry.account(invitation.association, invitation.account)?;
-                let is_current = match invitation.id {
-                    Some(id) => account.logins.open_invitation(now_ms)?.id == id,
-                    None => digest_of(account) == invitation.credentials,
-                };
-                let is_open = state.association().enabled && account.is_active(now_ms) && is_current;
-                is_open.then(|| (Arc::clone(account), invitation.id))
-            });
+        let account = invitation.and_then(|token| Some((token.open_account(registry)?, token.id)));
         let ended = || {
             Error::Gone(
                 "the link was used already, has expired or is incomplete; ask for a new one".to_owned(),

@@ -191,6 +191,7 @@ fn describe(error: Error) -> String {
     match error {
         Error::Api(problem) => problem.to_string().trim_start_matches("API error: ").to_owned(),
         Error::Timeout(_) => "the authority has not finished in time".to_owned(),
+        Error::Json(_) => "the response is not that of an ACME server; check acme_directory".to_owned(),
         error => error.to_string(),
     }
 }

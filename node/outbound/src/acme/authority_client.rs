@@ -10,38 +10,37 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use filegrid_base::clock;
-use hyper::header::{CONTENT_TYPE, HeaderValue, USER_AGENT};
+use hyper::header::CONTENT_TYPE;
 use hyper::{HeaderMap, Method, Request};
-use hyper_util::client::legacy::Client;
-use hyper_util::rt::{TokioExecutor, TokioTimer};
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
 use tokio::time::timeout;
 
-use crate::{Connector, retry_after_ms, root_cause};
+use crate::limits::OUTBOUND_QUOTE_MAX_BYTES;
+use crate::response::quote;
+use crate::{ConnectionPool, Connector, OutboundClient, describe_status, read_body, retry_after_ms};
 
-/// Time for which an idle connection is kept. Some ten requests of an order follow each other.
-///
-/// It is short, since a request fails on a connection that the authority is closing.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Some ten requests of an order follow each other.
+const POOL: ConnectionPool = ConnectionPool {
+    // It is short, since a request fails on a connection that the authority is closing.
+    idle_timeout: Duration::from_secs(5),
+    idle_max_count: 1,
+    buffer_max_bytes: None,
+};
 /// Time until the response begins. An authority may sign a certificate meanwhile.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Sends requests to an authority. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct AuthorityClient {
-    client: Client<Connector, BodyWrapper<Bytes>>,
+    client: OutboundClient,
     /// Time in seconds that the last refusal has asked for by `Retry-After`.
     retry_after_s: Arc<AtomicU64>,
 }
 
 impl AuthorityClient {
     pub(super) fn new(connector: Connector) -> Self {
-        let client = Client::builder(TokioExecutor::new())
-            .pool_timer(TokioTimer::new())
-            .pool_idle_timeout(IDLE_TIMEOUT)
-            .build(connector);
         Self {
-            client,
+            client: OutboundClient::new(connector, POOL),
             retry_after_s: Arc::default(),
         }
     }
@@ -55,15 +54,13 @@ impl AuthorityClient {
 impl HttpClient for AuthorityClient {
     fn request(
         &self,
-        mut request: Request<BodyWrapper<Bytes>>,
+        request: Request<BodyWrapper<Bytes>>,
     ) -> Pin<Box<dyn Future<Output = Result<BytesResponse, Error>> + Send>> {
-        let agent = HeaderValue::from_static(concat!("filegrid/", env!("CARGO_PKG_VERSION")));
-        request.headers_mut().insert(USER_AGENT, agent);
         let (url, is_post) = (request.uri().clone(), request.method() == Method::POST);
-        let (response, retry_after_s) = (self.client.request(request), Arc::clone(&self.retry_after_s));
+        let (response, retry_after_s) = (self.client.send(request), Arc::clone(&self.retry_after_s));
         Box::pin(async move {
             let response = match timeout(RESPONSE_TIMEOUT, response).await {
-                Ok(response) => response.map_err(|error| root_cause(&error)),
+                Ok(response) => response.map_err(|error| error.text),
                 Err(_) => Err(format!(
                     "no response within {} seconds",
                     RESPONSE_TIMEOUT.as_secs()
@@ -76,8 +73,15 @@ impl HttpClient for AuthorityClient {
                 retry_after_s.store(u64::try_from(wait_ms / 1000).unwrap_or(0), Ordering::Relaxed);
                 // A refused POST has a document with the reason (RFC 8555, section 6.7).
                 if !is_post || !is_json(response.headers()) {
-                    let status = response.status().as_u16();
-                    return Err(Error::Other(format!("{url} returned the status {status}").into()));
+                    let ((head, body), mut reply) = (response.into_parts(), Vec::new());
+                    // The status alone describes the refusal if the rest is lost.
+                    let _ = timeout(
+                        RESPONSE_TIMEOUT,
+                        read_body(body, &mut reply, OUTBOUND_QUOTE_MAX_BYTES),
+                    )
+                    .await;
+                    let text = format!("{url} returned the {}: {}", describe_status(&head), quote(&reply));
+                    return Err(Error::Other(text.into()));
                 }
             }
             Ok(BytesResponse::from(response))

@@ -140,7 +140,8 @@ async fn only_a_refusal_or_a_long_reply_fails_for_good() {
             reason,
         );
     }
-    let closed = Site::with(|options| options.allowed = AllowedNetworks::parse(&[]).unwrap());
+    let closed =
+        Site::with(|options| options.allowed = AllowedNetworks::parse("webhook_networks", &[]).unwrap());
     assert_fails(
         program.run(&closed, &[("a", b"1")], &[]).await.0,
         false,

@@ -71,9 +71,9 @@ async fn scan(site: &Site, content: &[u8]) -> Result<Files, StepError> {
 
 #[test]
 fn addresses_are_parsed() {
-    let tcp = |address: &str| Ok(Some(ScannerAddress::Tcp(address.to_owned())));
-    assert_eq!(ScannerAddress::parse("clamd://scanner"), tcp("scanner:3310"));
-    assert_eq!(ScannerAddress::parse("clamd://[::1]:7/"), tcp("[::1]:7"));
+    let tcp = |host: &str, port| Ok(Some(ScannerAddress::Tcp(host.to_owned(), port)));
+    assert_eq!(ScannerAddress::parse("clamd://scanner"), tcp("scanner", 3310));
+    assert_eq!(ScannerAddress::parse("clamd://[::1]:7/"), tcp("[::1]", 7));
     assert_eq!(
         ScannerAddress::parse("clamd:///run/c"),
         Ok(Some(ScannerAddress::Unix("/run/c".into())))

@@ -9,13 +9,14 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use filegrid_base::rate_limit::RateLimit;
 use filegrid_common::backoff::Backoff;
-use filegrid_outbound::{Connector, ReuseMark};
+use filegrid_outbound::{
+    ConnectionPool, Connector, OutboundClient, OutboundError, RequestStage, describe_status, is_forwarded,
+    read_body,
+};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
-use hyper::header::{HeaderValue, IF_NONE_MATCH, PROXY_AUTHORIZATION, USER_AGENT};
+use hyper::header::{HeaderValue, IF_NONE_MATCH};
 use hyper::http::response::Parts;
 use hyper::{Method, Request, StatusCode, Uri};
-use hyper_util::client::legacy::{self, Client};
-use hyper_util::rt::{TokioExecutor, TokioTimer};
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody, HttpResponse,
     HttpResponseBody, HttpService,
@@ -31,10 +32,12 @@ use super::upload_checksum::check_upload;
 use crate::error::TargetError;
 use crate::upload_rate::{CHUNK_MAX_BYTES, reserve};
 
-/// Time that an idle connection is kept. Amazon closes its own after some 20 seconds.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
-/// Idle connections to one store.
-const IDLE_MAX_COUNT: usize = 64;
+const POOL: ConnectionPool = ConnectionPool {
+    // Amazon closes an idle connection after some 20 seconds.
+    idle_timeout: Duration::from_secs(15),
+    idle_max_count: 64,
+    buffer_max_bytes: None,
+};
 /// Longest part that is read of an error response, or of the result of a copy or an upload in parts.
 const RESULT_MAX_BYTES: usize = 64 << 10;
 /// Longest response that `object_store` reads into memory: a list of 5000 objects with long names.
@@ -71,16 +74,8 @@ pub(crate) struct ObjectClient {
 impl ObjectClient {
     /// Creates a client. Its requests must be sent inside a tokio runtime.
     pub(crate) fn new(connector: Connector, limit: Option<Arc<RateLimit>>) -> Self {
-        let client = Client::builder(TokioExecutor::new())
-            .pool_timer(TokioTimer::new())
-            .pool_idle_timeout(IDLE_TIMEOUT)
-            .pool_max_idle_per_host(IDLE_MAX_COUNT)
-            .build(connector.clone());
-        let service = ObjectService {
-            connector: connector.clone(),
-            client,
-            limit,
-        };
+        let client = OutboundClient::new(connector.clone(), POOL);
+        let service = ObjectService { client, limit };
         Self {
             http: HttpClient::new(service),
             max_retries: RETRIES_MAX_COUNT,
@@ -217,34 +212,24 @@ impl HttpService for ConditionalCompletion {
 
 #[derive(Debug)]
 struct ObjectService {
-    connector: Connector,
-    client: Client<Connector, UploadBody>,
+    client: OutboundClient,
     limit: Option<Arc<RateLimit>>,
 }
 
 #[async_trait]
 impl HttpService for ObjectService {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let (mut head, body) = request.into_parts();
-        let agent = HeaderValue::from_static(concat!("filegrid/", env!("CARGO_PKG_VERSION")));
-        head.headers.insert(USER_AGENT, agent);
-        if let Some(authorization) = self.connector.proxy_authorization(&head.uri) {
-            head.headers.insert(PROXY_AUTHORIZATION, authorization.clone());
-        }
+        let (head, body) = request.into_parts();
         let method = head.method.clone();
         let kind = RequestKind::of(&method, head.uri.query().unwrap_or_default(), &head.headers);
         let check = (!returns_object(&method, &head.uri)).then(ResponseCheck::default);
         let sent = UploadBody::new(body.clone(), self.limit.clone());
-        let response = self.client.request(Request::from_parts(head, sent)).await;
-        let response = response.map_err(|error| transport_error(&error))?;
-        if let Some(mark) = response.extensions().get::<ReuseMark>() {
-            mark.set();
-        }
-        let (head, incoming) = response.into_parts();
+        let response = self.client.send(Request::from_parts(head, sent)).await;
+        let (head, incoming) = response.map_err(transport_error)?.into_parts();
         if !head.status.is_success() && head.status != StatusCode::NOT_MODIFIED {
             let mut body = Vec::new();
             // The status alone describes the error if the rest is lost.
-            let _ = read_result(incoming, &mut body).await;
+            let _ = read_body(incoming, &mut body, RESULT_MAX_BYTES).await;
             return refused(kind, head, body);
         }
         if kind == RequestKind::Completion {
@@ -258,23 +243,14 @@ impl HttpService for ObjectService {
     }
 }
 
-/// Reads the beginning of a body.
-async fn read_result(mut incoming: Incoming, body: &mut Vec<u8>) -> Result<(), HttpError> {
-    while body.len() < RESULT_MAX_BYTES
-        && let Some(frame) = next_frame(&mut incoming).await
-    {
-        let frame = frame.map_err(|error| interrupted(&error))?;
-        body.extend_from_slice(frame.data_ref().map_or(&[][..], |bytes| bytes.as_ref()));
-    }
-    Ok(())
-}
-
 /// Accepts a response only if it reports the new object.
 ///
 /// S3 sends the status 200 before it begins the work, and then either the result or an error document.
 async fn completed(head: Parts, incoming: Incoming) -> Result<HttpResponse, HttpError> {
     let mut body = Vec::new();
-    read_result(incoming, &mut body).await?;
+    read_body(incoming, &mut body, RESULT_MAX_BYTES)
+        .await
+        .map_err(interrupted)?;
     let text = String::from_utf8_lossy(&body);
     if text.contains("<Error") {
         return refused(RequestKind::Completion, head, body);
@@ -293,10 +269,13 @@ fn refused(kind: RequestKind, head: Parts, body: Vec<u8>) -> Result<HttpResponse
     if refusal.is_about_object() {
         return Ok(HttpResponse::from_parts(head, body.into()));
     }
-    let error = TargetError {
+    let mut error = TargetError {
         has_no_effect: refusal.has_no_effect(),
         ..refusal.describe()
     };
+    if is_forwarded(&head) && !is_from_store(&head, &text) {
+        error.text = format!("the response has the {}", describe_status(&head));
+    }
     // `object_store` repeats a request that has failed with the first of these kinds.
     let kind = if error.is_transient() {
         HttpErrorKind::Request
@@ -306,29 +285,37 @@ fn refused(kind: RequestKind, head: Parts, body: Vec<u8>) -> Result<HttpResponse
     Err(HttpError::new(kind, error))
 }
 
-async fn next_frame(body: &mut Incoming) -> Option<Result<Frame<Bytes>, hyper::Error>> {
-    std::future::poll_fn(|context| Pin::new(&mut *body).poll_frame(context)).await
+/// Returns true if an error response has the error document or a header field of an object store.
+fn is_from_store(head: &Parts, body: &str) -> bool {
+    let has_field = |prefix| head.headers.keys().any(|name| name.as_str().starts_with(prefix));
+    body.contains("<Code>")
+        || ["x-amz-", "x-ms-", "x-goog-", "x-guploader-"]
+            .into_iter()
+            .any(has_field)
 }
 
-fn interrupted(error: &hyper::Error) -> HttpError {
-    HttpError::new(HttpErrorKind::Interrupted, TargetError::from_connection(error))
+fn interrupted(error: OutboundError) -> HttpError {
+    HttpError::new(HttpErrorKind::Interrupted, TargetError::from(error))
 }
 
-fn transport_error(error: &legacy::Error) -> HttpError {
-    let cause = TargetError {
-        has_no_effect: error.is_connect(),
-        ..TargetError::from_connection(error)
+fn transport_error(error: OutboundError) -> HttpError {
+    let kind = match error.stage {
+        _ if error.is_permanent => HttpErrorKind::Unknown,
+        Some(RequestStage::Connecting) => HttpErrorKind::Connect,
+        Some(RequestStage::OnKeptConnection) => HttpErrorKind::Request,
+        Some(RequestStage::OnNewConnection) | None => HttpErrorKind::Interrupted,
     };
-    let kind = if cause.is_permanent {
-        HttpErrorKind::Unknown
-    } else if error.is_connect() {
-        HttpErrorKind::Connect
-    } else if ReuseMark::is_in(error) {
-        HttpErrorKind::Request
-    } else {
-        HttpErrorKind::Interrupted
-    };
-    HttpError::new(kind, cause)
+    HttpError::new(kind, TargetError::from(error))
+}
+
+impl From<OutboundError> for TargetError {
+    fn from(error: OutboundError) -> Self {
+        Self {
+            is_permanent: error.is_permanent,
+            has_no_effect: error.stage == Some(RequestStage::Connecting),
+            ..Self::temporary(error.text)
+        }
+    }
 }
 
 /// Body of a request, which waits for the limit of the bandwidth.
@@ -453,7 +440,7 @@ impl Body for DownloadBody {
             let error = HttpError::new(HttpErrorKind::Unknown, TargetError::no_object_store());
             return Poll::Ready(Some(Err(error)));
         }
-        Poll::Ready(frame.map(|frame| frame.map_err(|error| interrupted(&error))))
+        Poll::Ready(frame.map(|frame| frame.map_err(|error| interrupted(OutboundError::of(&error)))))
     }
 
     fn is_end_stream(&self) -> bool {

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::{Bytes, BytesMut};
-use filegrid_outbound::Connector;
 use filegrid_outbound::limits::OUTBOUND_IDLE_TIMEOUT;
+use filegrid_outbound::{Connector, OutboundError};
 use futures::FutureExt as _;
 use rustls::SupportedProtocolVersion;
 use suppaftp::tokio::{AsyncRustlsFtpStream, AsyncRustlsStream, TransferStream};
@@ -133,7 +133,7 @@ async fn await_reply<T>(
         Ok(Ok(value)) => Ok(Ok(value)),
         Ok(Err(FtpError::UnexpectedResponse(response))) => Ok(Err(FtpReply::new(&response))),
         Ok(Err(error)) => Err(failure.lock().take().unwrap_or_else(|| match error {
-            FtpError::ConnectionError(error) => TargetError::from_connection(&error),
+            FtpError::ConnectionError(error) => OutboundError::from(error).into(),
             _ => TargetError::temporary(
                 "the reply is not that of an FTP server: check the fields port and tls",
             ),
@@ -144,15 +144,6 @@ async fn await_reply<T>(
 
 pub(super) fn too_slow() -> TargetError {
     TargetError::temporary("the FTP server does not respond in time")
-}
-
-/// Puts an IPv6 address in brackets.
-fn bracketed(host: &str) -> String {
-    if host.contains(':') {
-        format!("[{host}]")
-    } else {
-        host.to_owned()
-    }
 }
 
 /// Makes data connections go to `host`, whatever address the server names.
@@ -169,13 +160,12 @@ fn with_data_host(
         Box::pin(async move {
             let connected = connector.connect(&host, address.port()).await;
             has_connected.store(connected.is_ok(), Ordering::Relaxed);
-            connected.map_err(|error| {
-                let cause = TargetError::from_connection(&error);
+            connected.map_err(|cause| {
                 *failure.lock() = Some(TargetError::temporary(format!(
                     "cannot open a data connection to port {}: {cause}; check the firewall of the server",
                     address.port()
                 )));
-                FtpError::ConnectionError(error)
+                FtpError::ConnectionError(std::io::Error::other(cause))
             })
         })
     })
@@ -189,20 +179,17 @@ impl FtpSession {
         connector: &Connector,
         versions: &[&'static SupportedProtocolVersion],
     ) -> Result<Self, TargetError> {
-        let socket = connector.connect(&bracketed(&target.host), target.port()).await;
-        let socket = socket.map_err(|error| TargetError::from_connection(&error))?;
-        let peer = socket
-            .peer_addr()
-            .map_err(|error| TargetError::from_connection(&error))?;
-        // Another look-up of the name could return another machine.
-        let data_host = if connector.has_proxy() {
-            target.host.clone()
+        let socket = connector.connect(&target.host, target.port()).await?;
+        let (data_host, data_connector) = if connector.uses_proxy(&target.host) {
+            (target.host.clone(), connector.clone())
         } else {
-            peer.ip().to_string()
+            // Another look-up of the name could return another machine. The proxy's exceptions may lack the address.
+            let peer = socket.peer_addr().map_err(OutboundError::from)?;
+            (peer.ip().to_string(), connector.without_proxy())
         };
         let failure = FailureSlot::default();
         let pin = target.certificate.as_deref().and_then(parse_pin);
-        let tls = SessionTls::new(pin, connector.trusted_roots(), versions, &failure)?;
+        let tls = SessionTls::new(pin, connector.verifier(), versions, &failure)?;
         let greeted = if target.tls == FtpTls::Implicit {
             let connect = AsyncRustlsFtpStream::connect_secure_implicit_with_stream;
             await_reply(&failure, connect(socket, tls.clone(), &target.host)).await?
@@ -222,8 +209,8 @@ impl FtpSession {
         let mut session = Self {
             stream: with_data_host(
                 stream,
-                connector.clone(),
-                bracketed(&data_host),
+                data_connector,
+                data_host.clone(),
                 Arc::clone(&failure),
                 Arc::clone(&has_data_connection),
             ),
@@ -418,7 +405,7 @@ pub(super) async fn receive(transfer: &mut Transfer) -> Result<Option<Bytes>, Ta
         Ok(_) => Ok(Some(bytes.freeze())),
         // Many servers do not end TLS. Their reply on the control connection confirms the transfer.
         Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(None),
-        Err(error) => Err(TargetError::from_connection(&error)),
+        Err(error) => Err(OutboundError::from(error).into()),
     }
 }
 
@@ -426,9 +413,7 @@ pub(super) async fn receive(transfer: &mut Transfer) -> Result<Option<Bytes>, Ta
 pub(super) async fn send(transfer: &mut Transfer, bytes: &[u8]) -> Result<(), TargetError> {
     for piece in bytes.chunks(READ_BYTES) {
         let written = timeout(OUTBOUND_IDLE_TIMEOUT, transfer.write_all(piece)).await;
-        written
-            .map_err(|_| too_slow())?
-            .map_err(|error| TargetError::from_connection(&error))?;
+        written.map_err(|_| too_slow())?.map_err(OutboundError::from)?;
     }
     Ok(())
 }

@@ -5,18 +5,14 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use aws_lc_rs::digest::{SHA256, digest};
+use filegrid_outbound::OutboundError;
 use parking_lot::Mutex;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{
-    ClientSessionStore, Resumption, Tls12ClientSessionValue, Tls13ClientSessionValue,
-    verify_server_cert_signed_by_trust_anchor, verify_server_name,
-};
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::client::{ClientSessionStore, Resumption, Tls12ClientSessionValue, Tls13ClientSessionValue};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::ParsedCertificate;
 use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, NamedGroup, RootCertStore, SignatureScheme,
+    CertificateError, ClientConfig, DigitallySignedStruct, NamedGroup, SignatureScheme,
     SupportedProtocolVersion,
 };
 use suppaftp::tokio::{AsyncRustlsStream, AsyncTlsConnector};
@@ -52,12 +48,11 @@ pub(crate) fn parse_pin(text: &str) -> Option<String> {
     Some(pairs.join(":"))
 }
 
-/// Accepts exactly the pinned certificate, or without a pin one of a known authority.
+/// Accepts exactly the pinned certificate, or without a pin one that the node trusts.
 #[derive(Debug)]
 struct CertificateCheck {
     pin: Option<String>,
-    roots: Arc<RootCertStore>,
-    algorithms: WebPkiSupportedAlgorithms,
+    trusted: Arc<dyn ServerCertVerifier>,
     failure: FailureSlot,
 }
 
@@ -67,18 +62,17 @@ impl ServerCertVerifier for CertificateCheck {
         certificate: &CertificateDer<'_>,
         chain: &[CertificateDer<'_>],
         name: &ServerName<'_>,
-        _: &[u8],
+        ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
         let seen = fingerprint(certificate);
         let checked = match &self.pin {
             Some(pin) if *pin == seen => Ok(()),
             Some(_) => Err(CertificateError::ApplicationVerificationFailure.into()),
-            None => ParsedCertificate::try_from(certificate).and_then(|parsed| {
-                let algorithms = self.algorithms.all;
-                verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, chain, now, algorithms)?;
-                verify_server_name(&parsed, name)
-            }),
+            None => self
+                .trusted
+                .verify_server_cert(certificate, chain, name, ocsp_response, now)
+                .map(drop),
         };
         let Err(error) = checked else {
             return Ok(ServerCertVerified::assertion());
@@ -89,7 +83,7 @@ impl ServerCertVerifier for CertificateCheck {
             )),
             None => TargetError::of_target(format!(
                 "{}; to pin it, compare its SHA-256 fingerprint with its operator, then set certificate to {seen}",
-                TargetError::from_tls(&error)
+                OutboundError::of(&error)
             )),
         });
         Err(error)
@@ -101,7 +95,8 @@ impl ServerCertVerifier for CertificateCheck {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, certificate, signature, &self.algorithms)
+        self.trusted
+            .verify_tls12_signature(message, certificate, signature)
     }
 
     fn verify_tls13_signature(
@@ -110,11 +105,12 @@ impl ServerCertVerifier for CertificateCheck {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, certificate, signature, &self.algorithms)
+        self.trusted
+            .verify_tls13_signature(message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
+        self.trusted.supported_verify_schemes()
     }
 }
 
@@ -176,20 +172,19 @@ pub(super) struct SessionTls {
 impl SessionTls {
     pub(super) fn new(
         pin: Option<String>,
-        roots: Arc<RootCertStore>,
+        trusted: Arc<dyn ServerCertVerifier>,
         versions: &[&'static SupportedProtocolVersion],
         failure: &FailureSlot,
     ) -> Result<Self, TargetError> {
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let check = CertificateCheck {
             pin,
-            roots,
-            algorithms: provider.signature_verification_algorithms,
+            trusted,
             failure: Arc::clone(failure),
         };
         let mut config = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(versions)
-            .map_err(|error| TargetError::from_tls(&error))?
+            .map_err(|error| OutboundError::of(&error))?
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(check))
             .with_no_client_auth();
@@ -224,15 +219,10 @@ impl AsyncTlsConnector for SessionTls {
         let name = name.map_err(|error| FtpError::SecureError(error.to_string()))?;
         let connected = TlsConnector::from(Arc::clone(&self.config)).connect(name, stream);
         connected.await.map(Into::into).map_err(|error| {
-            let cause = match error
-                .get_ref()
-                .and_then(|inner| inner.downcast_ref::<rustls::Error>())
-            {
-                Some(error) => TargetError::of_target(format!(
-                    "cannot establish TLS: {error}; check the fields port and tls"
-                )),
-                None => TargetError::from_connection(&error),
-            };
+            let mut cause = TargetError::from(OutboundError::of(&error));
+            if cause.is_permanent {
+                cause.text += "; check the fields port and tls";
+            }
             self.failure.lock().get_or_insert(cause);
             FtpError::ConnectionError(error)
         })

@@ -7,13 +7,16 @@ use std::sync::Arc;
 
 use filegrid_base::clock;
 use filegrid_base::error::Error;
+use filegrid_common::backoff::Backoff;
 use filegrid_common::tasks;
 use filegrid_tree::AssociationId;
 use uuid::Uuid;
 
+use super::Mailer;
 use super::hourly_limit::HourlyLimit;
+use super::smtp::Failure;
 use crate::WebhookService;
-use crate::limits::{RESET_INTERVAL_MS, RESETS_WAITING_MAX_COUNT};
+use crate::limits::{RESET_INTERVAL_MS, RESET_RETRY_PAUSE, RESET_RETRY_PAUSE_MAX, RESETS_WAITING_MAX_COUNT};
 use crate::sender::Message;
 
 /// Mail to the owner of an account.
@@ -28,6 +31,18 @@ pub struct AccountMail {
     pub subject: String,
     /// Plain text.
     pub text: String,
+}
+
+impl AccountMail {
+    fn to_message(&self) -> Message {
+        Message {
+            url: format!("mailto:{}", self.to),
+            id: Uuid::new_v4().to_string(),
+            content_type: "text/plain",
+            body: format!("{}\n{}", self.subject, self.text),
+            secrets: Vec::new(),
+        }
+    }
 }
 
 /// Recent mails that strangers have caused.
@@ -81,9 +96,14 @@ impl WebhookService {
             .take(mail.association, clock::now_ms())
             .is_ok();
         let sent = if is_allowed {
+            let (supervisor, message) = (Arc::clone(&self.supervisor), mail.to_message());
+            let delivery = async move {
+                let sent = supervisor.kind.mailer.send_once(mail.association, &message).await;
+                sent.map_err(|failure| failure.text())
+            };
             self.thread
                 .runtime()
-                .spawn(tasks::boxed(self.delivery(mail)))
+                .spawn(tasks::boxed(delivery))
                 .await
                 .unwrap_or_else(|_| Err("the node is stopping".to_owned()))
         } else {
@@ -109,25 +129,34 @@ impl WebhookService {
     }
 
     /// Sends the mail of a reset that [`Self::admit_reset`] has counted. Only the log has a failure.
-    pub fn send_mail_later(&self, mail: AccountMail) {
-        let (association, account) = (mail.association, mail.account);
-        let delivery = self.delivery(mail);
+    ///
+    /// After a temporary failure, the mail is repeated while `is_link_valid` returns true.
+    pub fn send_mail_later(&self, mail: AccountMail, is_link_valid: Box<dyn Fn() -> bool + Send + Sync>) {
+        let supervisor = Arc::clone(&self.supervisor);
         self.thread.runtime().spawn(tasks::boxed(async move {
-            if let Err(error) = delivery.await {
-                tracing::warn!(%association, account, error, "cannot send the mail of a password reset");
-            }
+            send_reset(&supervisor.kind.mailer, &mail, &is_link_valid).await;
         }));
     }
+}
 
-    fn delivery(&self, mail: AccountMail) -> impl Future<Output = Result<(), String>> + Send + use<> {
-        let supervisor = Arc::clone(&self.supervisor);
-        let message = Message {
-            url: format!("mailto:{}", mail.to),
-            id: Uuid::new_v4().to_string(),
-            content_type: "text/plain",
-            body: format!("{}\n{}", mail.subject, mail.text),
-            secrets: Vec::new(),
-        };
-        async move { supervisor.kind.mailer.send_once(mail.association, &message).await }
+async fn send_reset(mailer: &Mailer, mail: &AccountMail, is_link_valid: &(dyn Fn() -> bool + Sync)) {
+    let (association, account, message) = (mail.association, mail.account, mail.to_message());
+    let mut backoff = Backoff::new(RESET_RETRY_PAUSE, RESET_RETRY_PAUSE_MAX);
+    let mut sent = mailer.send_once(association, &message).await;
+    if let Err(failure @ Failure::NotSent(_)) = &sent {
+        let error = failure.text();
+        tracing::warn!(%association, account, error, "the mail of a password reset is delayed");
+    }
+    // An unconfirmed mail may have arrived. Repeating it would let a stranger fill the mailbox.
+    while let Err(Failure::NotSent(_)) = sent {
+        tokio::time::sleep(backoff.next_delay()).await;
+        let _turn = mailer.repeating.lock().await;
+        if !is_link_valid() {
+            break;
+        }
+        sent = mailer.send_once(association, &message).await;
+    }
+    if let Err(error) = sent.map_err(|failure| failure.text()) {
+        tracing::warn!(%association, account, error, "cannot send the mail of a password reset");
     }
 }

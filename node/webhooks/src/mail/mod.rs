@@ -9,7 +9,8 @@
 //! | `digest` | text of a mail |
 //! | `alert` | sentence, advice and link for an event of a job or key |
 //! | `hourly_limit` | mails that an association may still send |
-//! | `mailer` | SMTP |
+//! | `mailer` | composes mails, and limits their connections |
+//! | `smtp` | one session with the mail server |
 //! | `account_mails` | invitations and password resets, which use the same server |
 
 mod account_mails;
@@ -19,6 +20,7 @@ mod hourly_limit;
 mod mailer;
 mod oauth;
 mod settings;
+mod smtp;
 
 pub use self::account_mails::AccountMail;
 pub(crate) use self::alert::types_of;

@@ -3,19 +3,25 @@
 use std::time::{Duration, Instant};
 
 use filegrid_base::clock;
-use filegrid_outbound::Connector;
-use hyper::Uri;
+use filegrid_outbound::{
+    ConnectionPool, Connector, OutboundClient, OutboundError, describe_status, read_body,
+};
+use hyper::header::CONTENT_TYPE;
+use hyper::{Request, Uri};
 use parking_lot::Mutex;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
+use tokio::time::timeout;
 
 use super::settings::Login;
-use crate::sender::HttpSender;
+use crate::limits::WEBHOOK_TIMEOUT;
 
 /// Time for which a token must still be valid when a connection begins.
 const TOKEN_MARGIN: Duration = Duration::from_secs(120);
 /// Longest time for which a token is kept, whatever its issuer says.
 const TOKEN_MAX_AGE: Duration = Duration::from_secs(3600);
+/// Longest response that is read. A token has a few kilobytes.
+const RESPONSE_MAX_BYTES: usize = 64 << 10;
 
 /// Request for a token by the client credentials grant (RFC 6749 §4.4).
 #[derive(Debug, Clone)]
@@ -27,16 +33,17 @@ pub(super) struct TokenRequest {
     pub(super) login: Login,
 }
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 struct TokenResponse {
     access_token: Option<String>,
     expires_in: Option<u64>,
     error: Option<String>,
+    error_description: Option<String>,
 }
 
 /// Source of tokens, which keeps the last one.
 pub(super) struct Tokens {
-    sender: HttpSender,
+    client: OutboundClient,
     last: Mutex<Option<(String, Instant)>>,
 }
 
@@ -61,7 +68,7 @@ impl TokenRequest {
 impl Tokens {
     pub(super) fn new(connector: Connector) -> Self {
         Self {
-            sender: HttpSender::new(connector),
+            client: OutboundClient::new(connector, ConnectionPool::NONE),
             last: Mutex::default(),
         }
     }
@@ -83,12 +90,28 @@ impl Tokens {
         );
         let form = format!("grant_type=client_credentials&{parameters}&client_secret={secret}");
         let failed = |cause: String| format!("cannot get a token from smtp_oauth_url: {cause}");
-        let body = self.sender.post_form(&request.url, form).await.map_err(failed)?;
-        let response: TokenResponse =
-            serde_json::from_str(&body).map_err(|_| failed("the response is not JSON".to_owned()))?;
-        let token = response
-            .access_token
-            .ok_or_else(|| failed(response.error.unwrap_or_default()))?;
+        let post = Request::post(&request.url).header(CONTENT_TYPE, "application/x-www-form-urlencoded");
+        let post = post.body(form).map_err(|error| failed(error.to_string()))?;
+        let mut bytes = Vec::new();
+        let exchange = async {
+            let (head, body) = self.client.send(post).await?.into_parts();
+            read_body(body, &mut bytes, RESPONSE_MAX_BYTES)
+                .await
+                .map(|()| head)
+        };
+        let head = timeout(WEBHOOK_TIMEOUT, exchange)
+            .await
+            .map_err(|_| failed("no response in time".to_owned()))?
+            .map_err(|error: OutboundError| failed(error.text))?;
+        let response: TokenResponse = serde_json::from_slice(&bytes).unwrap_or_default();
+        let Some(token) = response.access_token else {
+            let mut text = format!("the response has no token, and the {}", describe_status(&head));
+            for part in [response.error, response.error_description].into_iter().flatten() {
+                // Customers read the text, and a service may repeat the secret that it refuses.
+                text = format!("{text}: {}", request.login.hide_in(&part));
+            }
+            return Err(failed(text));
+        };
         let lifetime = Duration::from_secs(response.expires_in.unwrap_or(0)).min(TOKEN_MAX_AGE);
         *self.last.lock() = Some((token.clone(), clock::monotonic() + lifetime));
         Ok(token)

@@ -19,6 +19,16 @@ pub(super) enum Encryption {
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Login(pub(super) String, pub(super) String);
 
+impl Login {
+    /// Returns a reply without the password.
+    pub(super) fn hide_in(&self, reply: &str) -> String {
+        match self.1.as_str() {
+            "" => reply.to_owned(),
+            password => reply.replace(password, "…"),
+        }
+    }
+}
+
 impl std::fmt::Debug for Login {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter.write_str("Login")
