@@ -11,6 +11,7 @@ mod https;
 mod limits;
 mod logins;
 mod matrix;
+mod outbound;
 mod rest;
 mod selftest;
 mod senders;

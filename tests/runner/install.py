@@ -40,8 +40,10 @@ SYSTEM = {
     "chattr": "e2fsprogs",
     "fsfreeze": "util-linux",
     "mkfs.btrfs": "btrfs-progs",
+    "mkfs.exfat": "exfatprogs",
     "mkfs.ext4": "e2fsprogs",
     "mount.davfs": "davfs2",
+    "mount.exfat-fuse": "exfat-fuse",
     "node": "nodejs",
     "pgrep": "procps",
     "php": "php-cli",
@@ -62,6 +64,7 @@ UNPACKED = {
     "pure-pw": "pure-ftpd-common",
     **dict.fromkeys(["psftp", "puttygen"], "putty-tools"),
     "qemu-aarch64-static": "qemu-user-static",
+    "tinyproxy": "tinyproxy-bin",
     PROFTPD_TLS: "proftpd-mod-crypto",
 }
 # Packages of conda-forge, for which Debian has no equivalent.
