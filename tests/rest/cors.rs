@@ -31,6 +31,7 @@ fn pages_of_allowed_origins_read_answers_and_errors() {
         let exposed = reply.field("access-control-expose-headers").unwrap();
         for name in [
             "Filegrid-Event",
+            "Idempotent-Replayed",
             "ETag",
             "Content-Range",
             "Content-Disposition",

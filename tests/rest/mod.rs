@@ -27,6 +27,7 @@ mod examples;
 mod files;
 mod forge;
 mod framing;
+mod idempotency;
 mod init;
 mod languages;
 mod lifecycle;

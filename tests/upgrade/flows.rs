@@ -12,10 +12,10 @@ use crate::upgrade::release_programs::{self, use_release};
 const SUCCESSES: &str = "/history?types=flow.succeeded";
 
 /// Client of a node of any release. [`Server`] would require the responses of this version.
-struct Client {
-    port: u16,
+pub(super) struct Client {
+    pub(super) port: u16,
     /// Header field with the token.
-    token: String,
+    pub(super) token: String,
 }
 
 impl Client {
@@ -28,7 +28,7 @@ impl Client {
 
     /// Repeats a request until the response has a status, and returns its body.
     #[track_caller]
-    fn until(&self, status: &str, route: &str, arguments: &[&str]) -> String {
+    pub(super) fn until(&self, status: &str, route: &str, arguments: &[&str]) -> String {
         let url = format!("http://127.0.0.1:{}{route}", self.port);
         let mut all = vec![url.as_str(), "-H", self.token.as_str(), "-w", "%{http_code}"];
         all.extend_from_slice(arguments);
@@ -41,7 +41,7 @@ impl Client {
         })
     }
 
-    fn get(&self, route: &str) -> Value {
+    pub(super) fn get(&self, route: &str) -> Value {
         serde_json::from_str(&self.until("200", route, &[])).unwrap()
     }
 

@@ -8,6 +8,7 @@ mod deep_paths;
 mod facts;
 mod fixture;
 mod flows;
+mod idempotency;
 mod promises;
 mod protocols;
 pub(crate) mod release_programs;

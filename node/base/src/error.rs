@@ -100,6 +100,9 @@ pub enum Error {
         /// Length of the file, for `Content-Range: bytes */len`.
         len: u64,
     },
+    /// A different request was committed with the same idempotency key (422).
+    #[error("a different upload was stored with this Idempotency-Key: use a new key for each upload")]
+    IdempotencyKeyReused,
     /// The resource is locked, or cannot be used for a moment (423).
     #[error("{0}")]
     Locked(String),
@@ -249,6 +252,7 @@ impl Error {
             Self::TooLarge(_) => ErrorCode::TooLarge,
             Self::UnsupportedMedia(_) | Self::UnsupportedEncoding(_) => ErrorCode::UnsupportedMedia,
             Self::RangeNotSatisfiable { .. } => ErrorCode::RangeNotSatisfiable,
+            Self::IdempotencyKeyReused => ErrorCode::IdempotencyKeyReused,
             Self::Locked(_) => ErrorCode::Locked,
             Self::TooManyRequests { .. } => ErrorCode::TooManyRequests,
             Self::HeadTooLarge(_) => ErrorCode::HeadTooLarge,

@@ -1,5 +1,6 @@
 //! Upload resources while a request works on them: creation, bytes, parts and publication.
 
+use std::rc::Rc;
 use std::sync::Arc;
 
 use filegrid_auth::Scope;
@@ -17,7 +18,7 @@ use filegrid_tree::{FileContent, Id, Row, TreeError, TreePath, lookup};
 use crate::quota::{LimitedSource, UploadRoom, check_file_length};
 use crate::receive_file::{Source, StoredFile, content_of_extents};
 use crate::upload_appender::{Received, UploadAppender};
-use crate::{UploadStatus, UserFiles};
+use crate::{FactDigest, KeyedRequest, UploadStatus, UserFiles};
 
 /// Facts that a client states about a new upload.
 #[derive(Debug, Default)]
@@ -67,6 +68,8 @@ pub struct ActiveUpload {
     last_byte_ms: i64,
     /// Change that has published the file.
     change: Option<ChangeId>,
+    /// Request whose key the first commit uses up, with the facts of its head.
+    keyed: Option<(Rc<KeyedRequest>, FactDigest)>,
 }
 
 impl UserFiles {
@@ -97,6 +100,7 @@ impl UserFiles {
             // As for other uploads by links: strangers do not choose the age by which retention rules delete.
             mtime: new.mtime.filter(|_| link.is_none()),
             link,
+            has_key: false,
         };
         let mut upload = ActiveUpload::new(self.clone(), info, None);
         if let Some(length) = new.length {
@@ -133,7 +137,14 @@ impl ActiveUpload {
             room: UploadRoom::default(),
             lent_bytes: 0,
             change: None,
+            keyed: None,
         }
+    }
+
+    /// Commits the key of a request together with this new upload. The received content completes `facts`.
+    pub fn use_key(&mut self, request: Rc<KeyedRequest>, facts: FactDigest) {
+        self.info.has_key = true;
+        self.keyed = Some((request, facts));
     }
 
     /// Refuses a path at which the file could not be published at this moment.
@@ -415,6 +426,11 @@ impl ActiveUpload {
         }
         self.files.require(Scope::FileCreate)?;
         let mut source = self.files.source();
+        if let Some((request, facts)) = self.keyed.take()
+            && let UploadOp::Store { content, .. } | UploadOp::Publish { content, .. } = &op
+        {
+            source.key = Some(request.describe(facts.and_content(content)));
+        }
         if !self.info.is_part() {
             let path = TreePath::from_walk(&self.info.path);
             if matches!(op, UploadOp::Publish { .. }) {

@@ -136,7 +136,7 @@ impl FoundUpload {
     /// # Errors
     ///
     /// [`Error::Gone`] if the published file is not at its path. A client that remembers the URL would otherwise report
-    /// success for a file that it has not sent again.
+    /// success for a file that it has not sent again. With an idempotency key, that is what the client wants.
     pub fn status(&self) -> Result<UploadStatus, Error> {
         let note = match &self.state {
             UploadState::Published(note) => note,
@@ -148,7 +148,9 @@ impl FoundUpload {
                 });
             }
         };
-        if let Some((path, version)) = &note.file {
+        if let Some((path, version)) = &note.file
+            && !note.has_key
+        {
             let row = lookup(
                 self.gate.store().view().as_ref(),
                 self.association,

@@ -11,6 +11,7 @@
 //! | `senders`, `parents` | files whose sender may not be finished; missing directories of an upload |
 //! | `quota`, `reservations` | room of an upload; bytes of uploads in progress |
 //! | `receive_file`, `upload_batch`, `continued_content`, `file_writer` | content of an upload |
+//! | `keyed_request` | uploads with an idempotency key |
 //! | `upload_target` | interrupted uploads by FTP and SFTP |
 //! | `unconfirmed_upload` | uploads by FTP that only the bin gets |
 //! | `active_upload`, `found_upload`, `unfinished_uploads`, `upload_appender` | uploads by tus |
@@ -34,6 +35,7 @@ mod file_writer;
 mod found_upload;
 mod gate;
 mod kept_paths;
+mod keyed_request;
 pub mod limits;
 mod links;
 pub mod list_format;
@@ -73,6 +75,7 @@ pub use self::gate::{
     UserFiles,
 };
 pub use self::kept_paths::KeptPath;
+pub use self::keyed_request::{DiscardedContent, FactDigest, KeyedRequest};
 pub use self::links::{
     CountedDownload, Delegation, ShareAccess, ShareFacts, ShareSettings, ShareStatus, ShareVisitor,
     forget_visits, link_scope, missing_entry, missing_share,
@@ -96,7 +99,7 @@ pub use filegrid_common::registry::Right;
 // Values that only the gate hands out.
 pub use filegrid_store::kv::Moment;
 pub use filegrid_store::limits::INLINE_MAX_BYTES;
-pub use filegrid_store::{BlobWriter, ChangeId, FileReader, OpenFile, UploadLock, log_of};
+pub use filegrid_store::{BlobWriter, ChangeId, FileReader, OpenFile, StoredResult, UploadLock, log_of};
 
 #[cfg(test)]
 mod tests;

@@ -176,3 +176,7 @@ pub(crate) const TIMELINE_NAMES_MAX_COUNT: usize = 16;
 pub(crate) const TRAFFIC_HOURS_MAX_COUNT: u32 = 400 * 24;
 /// Accounts whose latest upload is kept beside the sums, for the overview.
 pub(crate) const TRAFFIC_SENDERS_MAX_COUNT: usize = 20;
+/// Idempotency keys of one user: some 200 MB of rows.
+///
+/// `filegridctl push` uses one for each file above 256 KiB.
+pub(crate) const IDEMPOTENCY_KEYS_MAX_COUNT: u64 = 1_000_000;

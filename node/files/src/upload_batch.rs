@@ -1,7 +1,9 @@
 //! Files of one request that are stored, and published together.
 
 use filegrid_base::error::Error;
-use filegrid_store::{BlobWriter, ChangeId, ChangeSource, InlineBlob, PinSet, StagedBlob, content_of};
+use filegrid_store::{
+    BlobWriter, ChangeId, ChangeSource, InlineBlob, KeyUse, PinSet, StagedBlob, content_of,
+};
 use filegrid_tree::{Command, Condition, FileContent, FileDigests, NewFile};
 
 use crate::limits::UPLOAD_INLINE_BLOBS_MAX_BYTES;
@@ -28,6 +30,8 @@ pub struct UploadBatch {
     pub conditions: Vec<Condition>,
     /// Digests that are kept with the file, if the batch has only one.
     pub digests: Option<FileDigests>,
+    /// Idempotency key that is committed with the files.
+    pub key: Option<Box<KeyUse>>,
 }
 
 impl UserFiles {
@@ -45,6 +49,7 @@ impl UserFiles {
             pins: Vec::new(),
             conditions: Vec::new(),
             digests: None,
+            key: None,
         }
     }
 }
@@ -130,6 +135,7 @@ impl UploadBatch {
         let source = ChangeSource {
             conditions: self.conditions,
             digests: self.digests,
+            key: self.key,
             ..self.files.source()
         };
         self.files

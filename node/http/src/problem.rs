@@ -153,6 +153,7 @@ pub fn reason(status: u16) -> &'static str {
         414 => "URI Too Long",
         415 => "Unsupported Media Type",
         416 => "Range Not Satisfiable",
+        422 => "Unprocessable Content",
         423 => "Locked",
         424 => "Failed Dependency",
         429 => "Too Many Requests",

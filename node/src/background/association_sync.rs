@@ -7,6 +7,7 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use filegrid_base::error::Error;
+use filegrid_base::trusted_clock::TrustedTime;
 use filegrid_common::registry::{Registry, RegistryCommand};
 use filegrid_store::{Committer, Consumer, Submission};
 use filegrid_tree::{AssociationId, Command, Protocol, RowKind, TreePath};
@@ -98,7 +99,11 @@ async fn remove_rows(shard: &Background, key: AssociationId, committer: &Committ
                 let is_deleted = |association: AssociationId, _: i64| association == key;
                 while committer.end_upload_resources(&is_deleted).await? {}
             }
-            RowKind::Consumer => remove_summaries(shard, key).await?,
+            RowKind::PublishedUpload => committer.forget_uploads_of(key).await?,
+            RowKind::Consumer => {
+                committer.expire_keys(Some(key), TrustedTime::END).await?;
+                remove_summaries(shard, key).await?;
+            }
             // The deletion of the files and their purge update these rows.
             RowKind::Entry
             | RowKind::MissingSha256
@@ -109,7 +114,7 @@ async fn remove_rows(shard: &Background, key: AssociationId, committer: &Committ
             | RowKind::Blob
             | RowKind::LiveBytes => {}
             // Background jobs remove these rows when they are outdated.
-            RowKind::PublishedUpload | RowKind::Reference => {}
+            RowKind::Reference => {}
             // These rows stay, and a successor with the same key inherits them.
             RowKind::LastEvent | RowKind::StoresEvents => {}
             // These rows belong to a log.

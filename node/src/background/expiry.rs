@@ -14,7 +14,7 @@ use filegrid_store::{EventLimit, EventRetention, ResourceFacts};
 use filegrid_tree::AssociationId;
 use uuid::Uuid;
 
-use super::{Background, MINUTE, SECOND};
+use super::{Background, MINUTE, SECOND, housekeeping_pause};
 
 /// Pause of the expiry of upload resources. Each run reads all of them, so it is rare.
 const RESOURCES_PAUSE: Duration = Duration::from_secs(600);
@@ -148,6 +148,20 @@ pub(super) async fn end_upload_resources(shard: &Background) -> Result<(), Error
     };
     shard
         .repeat("expiry of upload resources", RESOURCES_PAUSE, step)
+        .await
+}
+
+/// Removes the idempotency keys that have expired.
+pub(super) async fn remove_idempotency_keys(shard: &Background) -> Result<(), Error> {
+    let step = async || {
+        let mut done = Ok(());
+        for (_, committer) in shard.committers.iter() {
+            done = done.and(committer.expire_keys(None, trusted_clock::now()).await);
+        }
+        Ok(done?)
+    };
+    shard
+        .repeat("expiry of idempotency keys", housekeeping_pause(), step)
         .await
 }
 

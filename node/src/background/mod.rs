@@ -106,6 +106,7 @@ impl Background {
             self.spawn(orphan_gc::collect);
             self.spawn(expiry::tidy_events);
             self.spawn(expiry::end_shares);
+            self.spawn(expiry::remove_idempotency_keys);
             self.spawn(bin_expiry::remove_entries);
             self.spawn(association_sync::follow_registry);
             self.spawn(placeholders::settle);

@@ -15,8 +15,8 @@ const fn letter(first: u8) -> u16 {
     u16::from_be_bytes([first, 0])
 }
 
-/// Rows about lost data share their first letter.
-const fn loss(second: u8) -> u16 {
+/// Single letters are used up, so later kinds share their first letter.
+const fn further(second: u8) -> u16 {
     u16::from_be_bytes([b'y', second])
 }
 
@@ -91,17 +91,23 @@ consumers! {
     /// State of expectations.
     Expectation = letter(b'x'),
     /// Reserved: earlier versions have left such rows.
-    RecoveredContent = loss(b'c'),
+    RecoveredContent = further(b'c'),
     /// Associations whose links may have been used unnoticed.
-    ForgottenLinks = loss(b'e'),
+    ForgottenLinks = further(b'e'),
     /// Periods of which a log knows nothing.
-    DataHistory = loss(b'h'),
+    DataHistory = further(b'h'),
     /// Associations whose lost files are not recovered yet.
-    LostTree = loss(b'l'),
+    LostTree = further(b'l'),
     /// Mirrors and archives that have to be searched for files.
-    Search = loss(b's'),
+    Search = further(b's'),
     /// Periods of which the earlier logs of an association knew nothing.
-    InheritedHistory = loss(b'i'),
+    InheritedHistory = further(b'i'),
+    /// Results of the uploads that have used up an idempotency key.
+    IdempotencyKey = further(b'k'),
+    /// Idempotency keys of each user, in the order of their use.
+    KeyQueue = further(b'q'),
+    /// Users that have idempotency keys.
+    KeyOwner = further(b'u'),
     /// Blobs that a move has brought.
     ArrivedBlob = of_move(b'b'),
     /// Directories of which a move has brought rows.

@@ -51,6 +51,14 @@ pub enum StoreError {
         UPLOAD_RESOURCES_MAX_COUNT
     )]
     TooManyUploads,
+    /// Another request has used up the idempotency key, or may still do so.
+    #[error(
+        "another request has used this Idempotency-Key at the same time: repeat the request to get the result"
+    )]
+    KeyInUse,
+    /// The user has this number of idempotency keys, and none is old enough to make room.
+    #[error("cannot store the Idempotency-Key: this user has used {0} keys within a day; try again later")]
+    TooManyKeys(u64),
     /// The change would exceed the quota of the association or the account.
     #[error(transparent)]
     Quota(#[from] QuotaExceeded),
@@ -155,6 +163,7 @@ impl From<StoreError> for Error {
             | StoreError::Moving
             | StoreError::TooFewCopies
             | StoreError::NotReady
+            | StoreError::KeyInUse
             | StoreError::JobChanged => Self::Unavailable {
                 detail: error.to_string(),
                 retry_after: Duration::from_secs(SHIP_BACKLOG_RETRY_S),
@@ -166,6 +175,9 @@ impl From<StoreError> for Error {
             StoreError::Restoring { retry_after } => Self::Restoring { retry_after },
             StoreError::TooManyUploads => Self::Conflict(error.to_string())
                 .with(ErrorCode::LimitReached.beyond(UPLOAD_RESOURCES_MAX_COUNT)),
+            StoreError::TooManyKeys(max) => {
+                Self::Conflict(error.to_string()).with(ErrorCode::TooManyIdempotencyKeys.beyond(max))
+            }
             StoreError::Quota(exceeded) => Self::QuotaExceeded(exceeded.limit.refusal(exceeded.to_string())),
             StoreError::LinkEnded => Self::Gone(error.to_string()).with(ErrorCode::LinkEnded),
             StoreError::ShareUsedUp(_) => Self::Gone(error.to_string()).with(ErrorCode::LinkUsedUp),

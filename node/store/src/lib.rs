@@ -104,11 +104,11 @@ pub(crate) use self::checksums::sha256_of;
 pub use self::client::StoreClient;
 pub use self::committer::{
     Anchor, AnchorState, BatchLimit, ChangeId, ChangeSource, Claimant, Committer, CommitterOptions,
-    DeletedEntry, EventLimit, EventRetention, InlineBlob, JobRecord, Mover, Placeholder, PlaceholderSearch,
-    Residence, ResidenceState, ResumableCommand, ResumableOp, ShareLimits, ShareUsage, SpareSearch,
-    StagedBlob, Submission, TailCursor, TailRead, UploadCommand, UploadLink, UploadOp, UploadReply,
-    check_link, check_restrictions, collect_garbage, ended_link_row, forgotten_share_row, forgotten_uses_row,
-    share_usage, uses_forgotten_at,
+    DeletedEntry, EventLimit, EventRetention, IdempotencyKey, InlineBlob, JobRecord, KeyUse, Mover,
+    Placeholder, PlaceholderSearch, Residence, ResidenceState, ResumableCommand, ResumableOp, ShareLimits,
+    ShareUsage, SpareSearch, StagedBlob, StoredResult, Submission, TailCursor, TailRead, UploadCommand,
+    UploadLink, UploadOp, UploadReply, check_link, check_restrictions, collect_garbage, ended_link_row,
+    forgotten_share_row, forgotten_uses_row, share_usage, uses_forgotten_at,
 };
 pub use self::committer_requests::{CommitterRequest, CommitterSender, DownloadCount, Spawn};
 pub use self::consumer::Consumer;

@@ -136,6 +136,10 @@ pub const UPLOAD_RESOURCES_MAX_COUNT: usize = 10_000;
 pub const UPLOAD_PARTS_MAX_COUNT: usize = 64;
 /// Time for which the URL of a published upload is still answered, in case the last response was lost.
 pub const PUBLISHED_UPLOAD_LIFETIME_MS: i64 = 3_600_000;
+/// Time for which an idempotency key is kept: a client can repeat its upload after a long weekend.
+pub(crate) const IDEMPOTENCY_KEY_LIFETIME_MS: i64 = 7 * IDEMPOTENCY_KEY_MIN_LIFETIME_MS;
+/// Time for which an idempotency key is kept even if its user has too many, part of the API contract.
+pub(crate) const IDEMPOTENCY_KEY_MIN_LIFETIME_MS: i64 = 24 * 3_600_000;
 /// Bytes of a file sent in one call, so that a fast client does not block the shard.
 pub const SEND_SLICE_BYTES: u64 = 1 << 20;
 /// Entries of a directory that are copied in one change: a millisecond.

@@ -5,6 +5,7 @@ mod damage;
 mod failover;
 mod flows;
 mod history;
+mod idempotency;
 mod lists;
 mod machines;
 mod monitoring;

@@ -47,9 +47,9 @@ impl Api {
             Some(origin) => head.field("Access-Control-Allow-Origin", &origin).field(
                 "Access-Control-Expose-Headers",
                 "Accept-Ranges, Content-Disposition, Content-Range, DAV, ETag, Filegrid-Cursor, Filegrid-Event, \
-                 Filegrid-Lag-Ms, Location, Lock-Token, Repr-Digest, Request-Id, Retry-After, Tus-Checksum-Algorithm, \
-                 Tus-Extension, Tus-Max-Size, Tus-Resumable, Tus-Version, Upload-Concat, Upload-Defer-Length, \
-                 Upload-Expires, Upload-Length, Upload-Metadata, Upload-Offset",
+                 Filegrid-Lag-Ms, Idempotent-Replayed, Location, Lock-Token, Repr-Digest, Request-Id, Retry-After, \
+                 Tus-Checksum-Algorithm, Tus-Extension, Tus-Max-Size, Tus-Resumable, Tus-Version, Upload-Concat, \
+                 Upload-Defer-Length, Upload-Expires, Upload-Length, Upload-Metadata, Upload-Offset",
             ),
             None => head,
         }

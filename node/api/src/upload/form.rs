@@ -4,16 +4,18 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use filegrid_base::error::Error;
-use filegrid_files::UserFiles;
-use filegrid_http::exchange::{Exchange, Framing};
+use filegrid_files::{FactDigest, KeyedRequest, UserFiles};
+use filegrid_http::exchange::{Exchange, Framing, Response};
 use filegrid_http::multipart::boundary_of;
 use filegrid_http::upload_body::check_space;
 use filegrid_tree::{NewFile, Precondition, TreePath};
 use serde::Deserialize;
 
+use super::idempotency::{keyed_request, run_once, with_replay};
 use super::multipart::MultipartUpload;
 use crate::request::body;
 use crate::request::json::{self, shown_name};
+use crate::response::OK;
 use crate::{Api, parse_path};
 
 /// Bytes of a form that may not belong to files.
@@ -59,6 +61,31 @@ struct FieldTarget {
     is_used: Cell<bool>,
 }
 
+/// Digests of the path and of the other facts of each file, by which a repeated form is recognised.
+#[derive(Default)]
+struct FormFacts(Vec<[[u8; 16]; 2]>);
+
+impl FormFacts {
+    /// Adds a file with the path that the client has named.
+    fn add(&mut self, file: &NewFile) {
+        let may_replace = matches!(file.base, Precondition::Any);
+        let facts = FactDigest::of([u8::from(may_replace)])
+            .and_number(file.mtime)
+            .and_content(&file.content);
+        self.0
+            .push([FactDigest::of(file.path.as_str()).finish(), facts.finish()]);
+    }
+
+    fn digest(mut self) -> FactDigest {
+        // The order matters only among files with the same path, of which the last wins.
+        self.0.sort_by_key(|[path, _]| *path);
+        FactDigest::of("form").and(self.0.as_flattened().as_flattened())
+    }
+}
+
+/// Function that receives each file of a form with the path that the client has named.
+type VisitFile<'a> = &'a mut dyn FnMut(&mut NewFile) -> Result<(), Error>;
+
 impl Api {
     pub(crate) async fn upload(&self, exchange: &mut Exchange, files: UserFiles) -> Result<(), Error> {
         let query = exchange.head().query().unwrap_or_default();
@@ -67,9 +94,52 @@ impl Api {
             let detail = "the parameter path is unknown: name the directory of each file in the field meta";
             return Err(Error::BadRequest(detail.to_owned()));
         }
+        if let Some(request) = keyed_request(exchange.head(), &files) {
+            return Box::pin(self.upload_once(exchange, &files, &request)).await;
+        }
         let mut upload = self.receive_form(exchange).await?;
-        let new = new_files(&files, &mut upload).await?;
+        let new = new_files(&files, &mut upload, &mut |file| locate(&files, file)).await?;
         self.publish(exchange, upload.batch, new).await
+    }
+
+    /// Stores a form with an idempotency key, or replays the first result of that key.
+    async fn upload_once(
+        &self,
+        exchange: &mut Exchange,
+        files: &UserFiles,
+        request: &KeyedRequest,
+    ) -> Result<(), Error> {
+        let execute = async |exchange: &mut Exchange| {
+            let (mut upload, mut facts) = (self.receive_form(exchange).await?, FormFacts::default());
+            let mut visit = |file: &mut NewFile| {
+                facts.add(file);
+                locate(files, file)
+            };
+            let new = new_files(files, &mut upload, &mut visit).await?;
+            upload.batch.key = Some(request.describe(facts.digest()));
+            self.publish(exchange, upload.batch, new).await
+        };
+        let discard = async |exchange: &mut Exchange| {
+            let (boundary, mut facts) = (boundary(exchange)?, FormFacts::default());
+            let mut upload = MultipartUpload::receive(exchange, &boundary, None).await?;
+            let mut visit = |file: &mut NewFile| {
+                facts.add(file);
+                Ok(())
+            };
+            new_files(files, &mut upload, &mut visit).await?;
+            request.describe(facts.digest());
+            Ok(())
+        };
+        let Some(first) = run_once(exchange, request, execute, discard).await? else {
+            return Ok(());
+        };
+        let head = with_replay(self.head(exchange, 200), &first).field("Content-Type", "application/json");
+        exchange
+            .reply(Response {
+                head,
+                body: OK.into(),
+            })
+            .await
     }
 
     /// Receives a form.
@@ -83,7 +153,7 @@ impl Api {
         let declared = exchange.body_remaining().unwrap_or(0);
         room.check(declared.saturating_sub(FORM_HEADS_MAX_BYTES))?;
         check_space(exchange).await?;
-        MultipartUpload::receive(exchange, &boundary, room).await
+        MultipartUpload::receive(exchange, &boundary, Some(room)).await
     }
 }
 
@@ -98,10 +168,20 @@ fn boundary(exchange: &Exchange) -> Result<String, Error> {
         .ok_or_else(|| Error::UnsupportedMedia("send the files as multipart/form-data".to_owned()))
 }
 
-/// Returns the uploaded files with their paths in the tree.
+/// Replaces the path that the client has named by the path in the tree.
+fn locate(files: &UserFiles, file: &mut NewFile) -> Result<(), Error> {
+    file.path = files.path(&file.path)?;
+    Ok(())
+}
+
+/// Returns the uploaded files, as `visit` has left them.
 ///
 /// The field `meta` maps each field to a directory. Without it, all files go to the root.
-async fn new_files(files: &UserFiles, upload: &mut MultipartUpload) -> Result<Vec<NewFile>, Error> {
+async fn new_files(
+    files: &UserFiles,
+    upload: &mut MultipartUpload,
+    visit: VisitFile<'_>,
+) -> Result<Vec<NewFile>, Error> {
     let meta = upload.meta.take().map(|mut meta| {
         if meta.starts_with(body::BYTE_ORDER_MARK) {
             meta.drain(..body::BYTE_ORDER_MARK.len());
@@ -117,7 +197,7 @@ async fn new_files(files: &UserFiles, upload: &mut MultipartUpload) -> Result<Ve
             crc32: None,
             is_used: Cell::default(),
         };
-        return place(files, upload, |_| Ok(&root)).await;
+        return place(files, upload, visit, |_| Ok(&root)).await;
     };
     let mut targets: BTreeMap<String, FieldTarget> = BTreeMap::new();
     for mapping in meta.files {
@@ -146,7 +226,7 @@ async fn new_files(files: &UserFiles, upload: &mut MultipartUpload) -> Result<Ve
     }
     let unmapped =
         |field: &str| Error::BadRequest(format!("meta does not map the field {}", shown_name(field)));
-    place(files, upload, |field| {
+    place(files, upload, visit, |field| {
         targets.get(field).ok_or_else(|| unmapped(field))
     })
     .await
@@ -178,6 +258,7 @@ fn parse_crc32(text: &str) -> Result<u32, Error> {
 async fn place<'t>(
     files: &UserFiles,
     upload: &mut MultipartUpload,
+    visit: VisitFile<'_>,
     target_of: impl Fn(&str) -> Result<&'t FieldTarget, Error>,
 ) -> Result<Vec<NewFile>, Error> {
     let mut placed = Vec::with_capacity(upload.files.len());
@@ -187,10 +268,8 @@ async fn place<'t>(
         if target.crc32.is_some_and(|crc32| crc32 != file.content.crc32) {
             return Err(Error::ChecksumMismatch);
         }
-        let path = files.path(&target.directory.join(target.name.as_ref().unwrap_or(&file.path)))?;
-        upload.memory.reserve(&path)?;
-        placed.push(NewFile {
-            path,
+        let mut new = NewFile {
+            path: target.directory.join(target.name.as_ref().unwrap_or(&file.path)),
             content: file.content,
             base: if target.may_replace {
                 Precondition::Any
@@ -198,7 +277,10 @@ async fn place<'t>(
                 Precondition::Absent
             },
             mtime: target.modified_at,
-        });
+        };
+        visit(&mut new)?;
+        upload.memory.reserve(&new.path)?;
+        placed.push(new);
     }
     Ok(placed)
 }

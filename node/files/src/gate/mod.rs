@@ -61,6 +61,7 @@ pub use self::presence::{ClientUse, RunningUse};
 use self::presence::{Presence, PresenceList};
 pub use self::resources::Memory;
 use crate::events::EventStreams;
+use crate::keyed_request::RunningKeys;
 use crate::limits::{
     BUFFERS_ASSOCIATION_MAX_BYTES, BUFFERS_MAX_BYTES, REQUESTS_ASSOCIATION_MAX_BYTES, REQUESTS_MAX_BYTES,
 };
@@ -84,6 +85,7 @@ pub struct SharedGate {
     senders: Arc<Senders>,
     pub(crate) downloads: Arc<KeptDownloads>,
     pub(crate) visits: Arc<ShareVisits>,
+    pub(crate) running_keys: Arc<RunningKeys>,
 }
 
 impl SharedGate {
@@ -102,6 +104,7 @@ impl SharedGate {
             senders,
             downloads: Arc::default(),
             visits: Arc::default(),
+            running_keys: Arc::default(),
         }
     }
 

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use filegrid_base::clock;
 use filegrid_base::trusted_clock;
 use filegrid_tree::{
-    AssociationId, BlobId, Change, Command, IdGenerator, LeavingFile, Origin, Protocol, Spare, Stamp,
+    AssociationId, BlobId, Change, Command, Id, IdGenerator, LeavingFile, Origin, Protocol, Spare, Stamp,
     TreeError, TreePath, View, lookup, resolve_with_claims,
 };
 use futures::channel::oneshot;
@@ -33,7 +33,7 @@ pub(super) struct ChangePins {
     pub _copy: Option<Rc<CopyPin>>,
     /// Ends of the upload resource whose file the change publishes, and of its parts.
     pub published: Vec<ResumableChange>,
-    /// Rows of consumers that belong to the change: anchors, the use of a link, the state of a job.
+    /// Rows of consumers that belong to the change: anchors, the use of a link or key, the state of a job.
     pub link_rows: Vec<ConsumerRow>,
 }
 
@@ -197,6 +197,7 @@ impl Committer {
         let priority = priority_of(command);
         self.check_writable(priority)?;
         self.check_shipping_limit(command)?;
+        self.check_key(source.key.as_deref())?;
         if let Some(job) = &source.job {
             self.check_job(job)?;
         }
@@ -234,6 +235,16 @@ impl Committer {
             }
             Command::Offload { .. } => self.offloaded.add(&resolved.change, self.sequence.get() + 1),
             _ => {}
+        }
+        if let Some(used) = &source.key {
+            let upload = match pins.published.first() {
+                Some(ResumableChange::Published(key, note)) => {
+                    key.last_chunk().map(|id| (Id(*id), note.length))
+                }
+                _ => None,
+            };
+            let change = self.change_id(self.sequence.get() + 1);
+            pins.link_rows.extend(self.key_rows(used, Some(change), upload)?);
         }
         let activities = match &source.job {
             Some(job) => self.add_job_rows(association, job, &mut pins.link_rows)?,

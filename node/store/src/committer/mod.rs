@@ -17,6 +17,7 @@ mod copy;
 mod event_expiry;
 mod events;
 mod gc;
+mod idempotency;
 mod job_record;
 mod links;
 mod lost_entries;
@@ -76,6 +77,7 @@ pub use self::change_tail::{BatchLimit, TailCursor, TailRead};
 pub use self::claims::Claimant;
 pub use self::event_expiry::{EventLimit, EventRetention};
 pub use self::gc::collect_garbage;
+pub use self::idempotency::{IdempotencyKey, KeyUse, StoredResult};
 pub use self::job_record::JobRecord;
 pub use self::links::{UploadLink, check_link, ended_link_row, forgotten_uses_row, uses_forgotten_at};
 pub(crate) use self::moved_rows::MovedRows;
@@ -143,6 +145,8 @@ pub struct ChangeSource {
     pub origin: Option<Arc<Origin>>,
     /// Signed link that the change uses up.
     pub link: Option<UploadLink>,
+    /// Idempotency key that the change, or the creation of an upload resource, uses up.
+    pub key: Option<Box<KeyUse>>,
     /// Quotas of the client; `None` for the server itself, and for clients without any.
     pub quota: Option<Arc<QuotaCheck>>,
     /// Rules for what the change deletes.
@@ -164,6 +168,7 @@ impl From<Protocol> for ChangeSource {
             protocol,
             origin: None,
             link: None,
+            key: None,
             quota: None,
             bin: BinPolicy::default(),
             conditions: Vec::new(),
@@ -282,6 +287,15 @@ impl Committer {
     #[must_use]
     pub fn latest_version(&self) -> u64 {
         self.version.get()
+    }
+
+    /// Returns the ID of the change with a sequence of this log.
+    fn change_id(&self, sequence: u64) -> ChangeId {
+        ChangeId {
+            sequence,
+            log: self.number,
+            node: self.node,
+        }
     }
 
     /// Returns the generator for IDs of directories.

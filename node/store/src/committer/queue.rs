@@ -63,6 +63,8 @@ pub(super) enum Queued {
     /// Changes of resumable uploads.
     Resumable {
         changes: Vec<ResumableChange>,
+        /// Rows of the idempotency key that a new upload uses up.
+        rows: Vec<ConsumerRow>,
         /// Locations of their inline blobs.
         places: Vec<(BlobId, RecordLocation)>,
         /// Keeps their large blobs until the tree refers to them.
@@ -78,8 +80,8 @@ impl Queued {
     pub(super) fn consumer_value(&self, key: &[u8]) -> Option<&Option<Vec<u8>>> {
         let rows = match self {
             Self::Change { pins, .. } => pins.link_rows.as_slice(),
-            Self::ConsumerRows { rows, .. } => rows.as_slice(),
-            Self::Copies { .. } | Self::MovedRow { .. } | Self::Resumable { .. } => &[],
+            Self::ConsumerRows { rows, .. } | Self::Resumable { rows, .. } => rows.as_slice(),
+            Self::Copies { .. } | Self::MovedRow { .. } => &[],
         };
         rows.iter().rev().find(|row| row.0 == key).map(|(_, value)| value)
     }
@@ -216,7 +218,8 @@ impl Committer {
                 Queued::ConsumerRows { rows, .. } => rows.iter().for_each(|row| applier.consumer_row(row)),
                 Queued::Copies { .. } => {}
                 Queued::MovedRow { moved, .. } => applier.moved_row(moved)?,
-                Queued::Resumable { changes, .. } => {
+                Queued::Resumable { changes, rows, .. } => {
+                    rows.iter().for_each(|row| applier.consumer_row(row));
                     for change in changes {
                         applier.queued_resumable(change)?;
                     }
@@ -288,11 +291,7 @@ impl Committer {
                     overlay.remove(sequence, &change);
                     self.shipping.push(sequence, payload, now_ms);
                     // A client that has disconnected does not undo its change.
-                    let _ = reply.send(Ok(ChangeId {
-                        sequence,
-                        log: self.number,
-                        node: self.node,
-                    }));
+                    let _ = reply.send(Ok(self.change_id(sequence)));
                 }
                 // The receiver is gone if compaction has failed or the client has disconnected.
                 Queued::Copies { done }

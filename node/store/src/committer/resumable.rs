@@ -10,6 +10,7 @@ use filegrid_tree::{
 use futures::channel::oneshot;
 
 use super::commit::ChangePins;
+use super::consumer_rows::{ConsumerRow, encode_row};
 use super::queue::Queued;
 use super::{Committer, InlineBlob, Submission};
 use crate::StoreError;
@@ -102,8 +103,14 @@ impl Committer {
                     let mut changes: Vec<_> = evicted.into_iter().map(ResumableChange::Ended).collect();
                     changes.push(ResumableChange::Kept(key, upload.clone()));
                     self.check_upload_quota(association, &source, &changes)?;
-                    self.append_resumable(changes, &inline_blobs, &mut pins, WritePriority::Upload)
-                        .map(Some)
+                    self.append_resumable(
+                        changes,
+                        Vec::new(),
+                        &inline_blobs,
+                        &mut pins,
+                        WritePriority::Upload,
+                    )
+                    .map(Some)
                 };
                 match self.when_fits(association, keep).await {
                     Ok(Some(applied)) => applied.await.map_err(|_| StoreError::Fenced)?,
@@ -192,8 +199,14 @@ impl Committer {
             if changes.is_empty() {
                 return Ok(None);
             }
-            self.append_resumable(changes, &[], &mut PinSet::default(), WritePriority::Reclaim)
-                .map(Some)
+            self.append_resumable(
+                changes,
+                Vec::new(),
+                &[],
+                &mut PinSet::default(),
+                WritePriority::Reclaim,
+            )
+            .map(Some)
         };
         match self.when_ready(end).await? {
             Some(applied) => applied.await.map_err(|_| StoreError::Fenced),
@@ -265,6 +278,7 @@ impl Committer {
     pub(super) fn append_resumable(
         &self,
         changes: Vec<ResumableChange>,
+        rows: Vec<ConsumerRow>,
         inline_blobs: &[InlineBlob],
         pins: &mut PinSet,
         priority: WritePriority,
@@ -282,6 +296,12 @@ impl Committer {
                 .iter()
                 .map(|change| NewRecord::new(RecordKind::Resumable, change)),
         );
+        let row_payloads: Vec<_> = rows.iter().map(encode_row).collect();
+        records.extend(
+            row_payloads
+                .iter()
+                .map(|row| NewRecord::new(RecordKind::Consumer, row)),
+        );
         let appended = self.log.append(&records, priority)?;
         for change in &changes {
             self.resumable_uploads.borrow_mut().note_queued(change);
@@ -294,6 +314,7 @@ impl Committer {
             .collect();
         let queued = Queued::Resumable {
             changes,
+            rows,
             places,
             pins: std::mem::take(pins),
             done,

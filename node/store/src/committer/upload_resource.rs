@@ -11,16 +11,18 @@
 
 use std::ops::ControlFlow;
 
-use filegrid_base::clock;
-use filegrid_base::trusted_clock;
+use filegrid_base::{trusted_clock, uring};
 use filegrid_tree::{AssociationId, Command, FileContent, Id, NewFile, Precondition, TreeError, TreePath};
+use futures::channel::oneshot;
 
 use super::commit::ChangePins;
-use super::{ChangeId, Committer, Submission, check_link};
+use super::{ChangeId, ChangeSource, Committer, InlineBlob, Submission, check_link};
 use crate::StoreError;
 use crate::kv::KvBatch;
 use crate::limits::{UPLOAD_PARTS_MAX_COUNT, UPLOAD_RESOURCES_MAX_COUNT};
 use crate::log::WritePriority;
+use crate::moves::owned_rows::with_prefix;
+use crate::pins::PinSet;
 use crate::resumable::{
     PublishedUpload, ResourceFacts, ResumableChange, UploadInfo, UploadResource, published_keys, resource_key,
 };
@@ -107,20 +109,8 @@ impl Committer {
         match op {
             UploadOp::Store { info, content } => {
                 let now_ms = trusted_clock::stamp_ms();
-                let bytes = match length {
-                    // There must be room for the whole file before its first byte.
-                    None => info.length.unwrap_or(content.size),
-                    Some(_) => content.size,
-                };
                 let upload = UploadResource::new((association, id), source.protocol, info, content, now_ms);
-                let store = || {
-                    self.check_writable(WritePriority::Upload)?;
-                    self.check_upload(association, &key, length)?;
-                    let mut changes = self.end_others(&upload, length.is_none(), bytes)?;
-                    changes.push(ResumableChange::Stored(Box::new(upload.clone())));
-                    self.check_upload_quota(association, &source, &changes)?;
-                    self.append_resumable(changes, &inline_blobs, &mut pins, WritePriority::Upload)
-                };
+                let store = || self.store_upload(&upload, (&key, length), &source, &inline_blobs, &mut pins);
                 let applied = self.when_fits(association, store).await?;
                 applied.await.map_err(|_| StoreError::Fenced)?;
             }
@@ -131,11 +121,12 @@ impl Committer {
                 joined,
             } => {
                 let note = PublishedUpload {
-                    time_ms: clock::now_ms(),
+                    time_ms: trusted_clock::stamp_ms(),
                     length: content.size,
                     metadata: info.metadata.clone(),
                     file: Some((info.path.clone(), 0)),
                     joined,
+                    has_key: info.has_key,
                 };
                 let mut published = vec![ResumableChange::Published(key.clone(), note)];
                 let part_keys = parts.iter().map(|(part, _)| resource_key(association, *part));
@@ -167,7 +158,13 @@ impl Committer {
                 let hold = || {
                     self.check_writable(WritePriority::Upload)?;
                     let changes = vec![ResumableChange::Stored(Box::new(held.clone()))];
-                    self.append_resumable(changes, &inline_blobs, &mut pins, WritePriority::Upload)
+                    self.append_resumable(
+                        changes,
+                        Vec::new(),
+                        &inline_blobs,
+                        &mut pins,
+                        WritePriority::Upload,
+                    )
                 };
                 let applied = self.when_ready(hold).await?;
                 applied.await.map_err(|_| StoreError::Fenced)?;
@@ -177,7 +174,7 @@ impl Committer {
                 let end = || {
                     self.check_writable(WritePriority::Reclaim)?;
                     let changes = vec![ResumableChange::Ended(key.clone())];
-                    self.append_resumable(changes, &[], &mut pins, WritePriority::Reclaim)
+                    self.append_resumable(changes, Vec::new(), &[], &mut pins, WritePriority::Reclaim)
                 };
                 let applied = self.when_ready(end).await?;
                 applied.await.map_err(|_| StoreError::Fenced)?;
@@ -187,6 +184,34 @@ impl Committer {
             self.wait_for_copies().await;
         }
         Ok(reply)
+    }
+
+    /// Appends the new state of an upload, whose row `key` had `length` bytes; `None` creates the upload.
+    fn store_upload(
+        &self,
+        upload: &UploadResource,
+        (key, length): (&[u8], Option<u64>),
+        source: &ChangeSource,
+        inline_blobs: &[InlineBlob],
+        pins: &mut PinSet,
+    ) -> Result<oneshot::Receiver<()>, StoreError> {
+        let (association, size) = (upload.association, upload.row.size);
+        let bytes = match length {
+            // There must be room for the whole file before its first byte.
+            None => upload.info.length.unwrap_or(size),
+            Some(_) => size,
+        };
+        self.check_writable(WritePriority::Upload)?;
+        self.check_key(source.key.as_deref())?;
+        self.check_upload(association, key, length)?;
+        let mut changes = self.end_others(upload, length.is_none(), bytes)?;
+        changes.push(ResumableChange::Stored(Box::new(upload.clone())));
+        self.check_upload_quota(association, source, &changes)?;
+        let rows = match &source.key {
+            Some(used) => self.key_rows(used, None, Some((upload.id, size)))?,
+            None => Vec::new(),
+        };
+        self.append_resumable(changes, rows, inline_blobs, pins, WritePriority::Upload)
     }
 
     /// Checks that an upload has the length that a command continues, or that a new one may be created.
@@ -315,7 +340,7 @@ impl Committer {
         Ok(has_more)
     }
 
-    /// Removes notes about uploads that were published before `oldest_ms`, in Unix milliseconds.
+    /// Removes notes about published uploads that age since before `oldest_ms`, in Unix milliseconds.
     ///
     /// Reads a limited number after `cursor`, and sets that to the last one, or clears it at the end.
     ///
@@ -325,9 +350,26 @@ impl Committer {
     pub fn forget_published_uploads(&self, cursor: &mut Vec<u8>, oldest_ms: i64) -> Result<(), StoreError> {
         let is_over = |_: &[u8], value: &[u8]| {
             let note = PublishedUpload::decode(value);
-            note.is_none_or(|note| note.time_ms < oldest_ms)
+            note.is_none_or(|note| note.ages_from_ms() < oldest_ms)
         };
         self.remove_rows(published_keys(self.number), cursor, &is_over)
+    }
+
+    /// Removes the notes about all published uploads of an association.
+    ///
+    /// # Errors
+    ///
+    /// If the tree cannot be read or written.
+    pub async fn forget_uploads_of(&self, association: AssociationId) -> Result<(), StoreError> {
+        let (mut prefix, mut cursor) = (published_keys(self.number).0, Vec::new());
+        prefix.extend(association.as_bytes());
+        loop {
+            self.remove_rows(with_prefix(prefix.clone()), &mut cursor, &|_, _| true)?;
+            if cursor.is_empty() {
+                return Ok(());
+            }
+            uring::yield_now().await;
+        }
     }
 
     /// Removes the rows of a range for which `is_over` returns true. Its arguments are key and value.

@@ -71,9 +71,9 @@ impl Store {
             return Ok(None);
         };
         let published = read_decoded(self.view().as_ref(), &key, RESOURCE, PublishedUpload::decode)?;
-        // The expiry may remove the note later.
+        // The expiry may remove the note later. With a key, only the expiry decides, by the trusted clock.
         let oldest_ms = clock::now_ms() - PUBLISHED_UPLOAD_LIFETIME_MS;
-        let published = published.filter(|note| note.time_ms > oldest_ms);
+        let published = published.filter(|note| note.has_key || note.time_ms > oldest_ms);
         Ok(published.map(UploadState::Published))
     }
 

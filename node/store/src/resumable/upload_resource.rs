@@ -16,6 +16,7 @@ use filegrid_tree::{
 use serde::{Deserialize, Serialize};
 
 use crate::UploadLink;
+use crate::limits::IDEMPOTENCY_KEY_LIFETIME_MS;
 
 /// Creator of content that a job holds. No AccessKey has this form.
 const HOLDER: &str = "(job)";
@@ -44,6 +45,9 @@ pub struct UploadInfo {
     /// Signed link or share link that has begun the upload; `None` for one that needed a token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub link: Option<UploadLink>,
+    /// True if the upload was created with an idempotency key.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_key: bool,
 }
 
 impl UploadInfo {
@@ -59,6 +63,7 @@ impl UploadInfo {
             metadata: String::new(),
             mtime: None,
             link: None,
+            has_key: false,
         }
     }
 
@@ -118,6 +123,9 @@ pub struct PublishedUpload {
     /// Parts that it has joined, as the client has named them; empty for another upload.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub joined: String,
+    /// True if the upload was created with an idempotency key.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_key: bool,
 }
 
 /// Returns the key of an upload resource.
@@ -216,6 +224,18 @@ impl UploadResource {
 }
 
 impl PublishedUpload {
+    /// Returns the time from which the lifetime of the note counts, in Unix milliseconds.
+    ///
+    /// The note outlives the idempotency key of its upload, by which a client can get the URL again.
+    pub(crate) fn ages_from_ms(&self) -> i64 {
+        let delay_ms = if self.has_key {
+            IDEMPOTENCY_KEY_LIFETIME_MS
+        } else {
+            0
+        };
+        self.time_ms.saturating_add(delay_ms)
+    }
+
     /// Takes the name and the version of the file from the change that publishes it.
     pub(crate) fn name_file(&mut self, change: &Change) {
         let put = change.ops.iter().rev().find_map(|op| match op {
@@ -275,6 +295,7 @@ mod tests {
             metadata: "filename YQ==".to_owned(),
             mtime: None,
             link: None,
+            has_key: false,
         };
         UploadResource::new(
             (AssociationId::from_bytes([1; 16]), Id([2; 16])),
@@ -299,6 +320,7 @@ mod tests {
                 metadata: upload.info.metadata.clone(),
                 file: length.map(|version| (path.clone(), version)),
                 joined: String::new(),
+                has_key: length.is_some(),
             };
             let published = ResumableChange::Published(upload.key(), note);
             prop_assert_eq!(ResumableChange::decode(&published.encode()), Some(published));

@@ -37,6 +37,7 @@ mod damage;
 mod events;
 mod group;
 mod history;
+mod idempotency;
 mod jobs;
 mod links;
 mod moves;

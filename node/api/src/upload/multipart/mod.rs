@@ -43,6 +43,8 @@ pub(crate) struct MultipartUpload {
     pub(crate) batch: UploadBatch,
     /// Memory of the names and of `meta`.
     pub(crate) memory: PathMemory,
+    /// False if the files have only their sizes and checksums.
+    is_stored: bool,
 }
 
 impl MultipartUpload {
@@ -60,19 +62,22 @@ impl MultipartUpload {
 
     /// Receives the body of an upload. Its files must fit into `room` together.
     ///
+    /// Without a room, their content is discarded.
+    ///
     /// # Errors
     ///
     /// Fails if the body is malformed or exceeds a limit, or if the disk is full.
     pub(crate) async fn receive(
         exchange: &mut Exchange,
         boundary: &str,
-        room: UploadRoom,
+        room: Option<UploadRoom>,
     ) -> Result<Self, Error> {
         let files = exchange.files()?;
         let mut upload = Self {
             files: Vec::new(),
             meta: None,
-            batch: files.begin_batch(room),
+            is_stored: room.is_some(),
+            batch: files.begin_batch(room.unwrap_or_default()),
             memory: PathMemory::new(files.memory()),
         };
         upload.read(exchange, &files, boundary).await?;
@@ -147,7 +152,7 @@ impl MultipartUpload {
                 );
             }
             path_below(&head)?;
-            return Ok(OpenPart::file(head));
+            return Ok(OpenPart::file(head, self.is_stored));
         }
         match head.field.to_ascii_lowercase().as_str() {
             "meta" if self.meta.is_none() => Ok(OpenPart::meta(head)),
@@ -168,15 +173,14 @@ impl MultipartUpload {
                 return Ok(());
             }
             PartContent::Nothing => return Ok(()),
-            PartContent::Small(bytes) => {
-                // A form with an empty file input sends an empty part without a file name.
-                if bytes.is_empty() && head.filename.as_deref() == Some("") {
-                    return Ok(());
-                }
-                self.batch.add_small(bytes).await?
-            }
+            PartContent::Discarded(content) => content,
+            PartContent::Small(bytes) => self.batch.add_small(bytes).await?,
             PartContent::Large(writer) => Box::pin(self.batch.add_large(writer)).await?,
         };
+        // A form with an empty file input sends an empty part without a file name.
+        if content.size == 0 && head.filename.as_deref() == Some("") {
+            return Ok(());
+        }
         let path = path_below(&head)?;
         if path.is_root() {
             return Err(Error::BadRequest(format!(

@@ -5,8 +5,9 @@ use filegrid_base::error_code::ErrorCode;
 use filegrid_base::metrics;
 use filegrid_base::uring::AlignedBuf;
 use filegrid_files::limits::BUFFER_MIN_BYTES;
-use filegrid_files::{BlobWriter, BufferMemory, INLINE_MAX_BYTES, UploadBatch};
+use filegrid_files::{BlobWriter, BufferMemory, DiscardedContent, INLINE_MAX_BYTES, UploadBatch};
 use filegrid_http::multipart::PartHead;
+use filegrid_tree::FileContent;
 
 use super::receive_buffer::ReceiveBuffer;
 use crate::limits::META_MAX_BYTES;
@@ -21,6 +22,8 @@ enum Target {
     Gathered(Vec<u8>),
     /// Writer for a large blob.
     Large(BlobWriter),
+    /// File of a repeated request.
+    Discarded(DiscardedContent),
 }
 
 /// Part whose head was received, but not its end.
@@ -35,13 +38,18 @@ pub(super) enum PartContent {
     Meta(Vec<u8>),
     Small(Vec<u8>),
     Large(BlobWriter),
+    Discarded(FileContent),
 }
 
 impl OpenPart {
-    pub(super) fn file(head: PartHead) -> Self {
+    pub(super) fn file(head: PartHead, is_stored: bool) -> Self {
         Self {
             head,
-            target: Target::Gathered(Vec::new()),
+            target: if is_stored {
+                Target::Gathered(Vec::new())
+            } else {
+                Target::Discarded(DiscardedContent::default())
+            },
         }
     }
 
@@ -99,6 +107,10 @@ impl OpenPart {
                 buffer.take(bytes);
                 Ok(())
             }
+            Target::Discarded(content) => {
+                content.add(buffer.take(bytes));
+                Ok(())
+            }
             Target::Meta(meta) if meta.len() + bytes > META_MAX_BYTES => Err(Error::TooLarge(format!(
                 "the field meta is longer than {META_MAX_BYTES} bytes"
             ))
@@ -149,6 +161,7 @@ impl OpenPart {
     pub(super) async fn finish(self, buffer: &mut ReceiveBuffer) -> Result<(PartHead, PartContent), Error> {
         let stored = match self.target {
             Target::Nowhere => PartContent::Nothing,
+            Target::Discarded(content) => PartContent::Discarded(content.finish()),
             Target::Meta(meta) => PartContent::Meta(meta),
             Target::Gathered(mut bytes) => {
                 // The upload may keep many such files in memory for a long time.

@@ -5,8 +5,10 @@ use std::pin::pin;
 
 use filegrid_base::error::Error;
 use filegrid_base::metrics::ClientProtocol;
-use filegrid_files::{Source, UploadChunk, UploadLock};
+use filegrid_files::limits::BUFFER_MIN_BYTES;
+use filegrid_files::{DiscardedContent, Source, UploadChunk, UploadLock};
 use filegrid_http::exchange::Exchange;
+use filegrid_tree::FileContent;
 use futures::future::{Either, select};
 
 use super::headers::{Checksum, check_content_type};
@@ -48,6 +50,17 @@ impl<'e> TusBody<'e> {
     pub(super) async fn expect_end(mut self) -> Result<(), Error> {
         self.left = 0;
         self.read_into(&mut []).await.map(drop)
+    }
+
+    /// Reads the whole body without storing it, and returns its size and CRC32.
+    pub(super) async fn discard(mut self) -> Result<FileContent, Error> {
+        let (mut content, mut buffer) = (DiscardedContent::default(), vec![0; BUFFER_MIN_BYTES]);
+        loop {
+            match self.read_into(&mut buffer).await? {
+                0 => return self.verify().map(|()| content.finish()),
+                read => content.add(buffer.get(..read).unwrap_or_default()),
+            }
+        }
     }
 
     /// Reads some bytes until another request wants the upload.

@@ -1,7 +1,9 @@
 //! `POST /api/uploads`, and the same request to a link.
 
+use std::rc::Rc;
+
 use filegrid_base::error::Error;
-use filegrid_files::{NewUpload, UserFiles};
+use filegrid_files::{DiscardedContent, FactDigest, KeyedRequest, NewUpload, UserFiles};
 use filegrid_http::exchange::{Exchange, RequestHead};
 use filegrid_http::upload_body::check_space;
 use filegrid_http::urlencoded::pairs;
@@ -9,9 +11,10 @@ use filegrid_tree::{Id, TreePath};
 
 use super::body::TusBody;
 use super::headers::{Concat, Metadata, check_version, new_length};
-use super::{CONTEXT, log_creator, with_progress};
+use super::{CONTEXT, log_creator, with_expiry, with_progress};
 use crate::request::query;
 use crate::response::empty;
+use crate::upload::idempotency::{keyed_request, run_once, with_replay};
 use crate::{Api, parse_path};
 
 /// Beginning of the path in the URL of an upload.
@@ -19,7 +22,7 @@ const URL_PATH: &str = "/api/uploads/";
 
 impl Api {
     /// Creates an upload. The request may have its first bytes, or all of them.
-    pub(crate) async fn create_upload(&self, exchange: &mut Exchange, _: UserFiles) -> Result<(), Error> {
+    pub(crate) async fn create_upload(&self, exchange: &mut Exchange, files: UserFiles) -> Result<(), Error> {
         let is_new = match exchange.head().header("if-none-match") {
             None => false,
             Some(b"*") => true,
@@ -28,7 +31,73 @@ impl Api {
                 return Err(Error::BadRequest(detail.to_owned()));
             }
         };
-        self.begin_upload(exchange, is_new, named_path).await
+        match keyed_request(exchange.head(), &files) {
+            Some(request) => Box::pin(self.create_upload_once(exchange, &files, is_new, &request)).await,
+            None => self.begin_upload(exchange, is_new, named_path, None).await,
+        }
+    }
+
+    /// Creates an upload with an idempotency key, or replays the first result of that key.
+    async fn create_upload_once(
+        &self,
+        exchange: &mut Exchange,
+        files: &UserFiles,
+        is_new: bool,
+        request: &Rc<KeyedRequest>,
+    ) -> Result<(), Error> {
+        let execute = async |exchange: &mut Exchange| {
+            let (facts, body_max_bytes) = self.creation_facts(exchange.head(), files, is_new)?;
+            if body_max_bytes == 0 || exchange.body_remaining() == Some(0) {
+                // The parts of a final upload are gone when it is repeated, so their content does not count.
+                request.describe(facts.clone().and_content(&DiscardedContent::default().finish()));
+            }
+            self.begin_upload(exchange, is_new, named_path, Some((Rc::clone(request), facts)))
+                .await
+        };
+        let discard = async |exchange: &mut Exchange| {
+            let (facts, body_max_bytes) = self.creation_facts(exchange.head(), files, is_new)?;
+            let content = TusBody::new(exchange, None, body_max_bytes)?.discard().await?;
+            request.describe(facts.and_content(&content));
+            Ok(())
+        };
+        let Some(first) = run_once(exchange, request, execute, discard).await? else {
+            return Ok(());
+        };
+        let (id, offset) = first.upload.ok_or(Error::IdempotencyKeyReused)?;
+        let url = self.upload_url(&self.upload_base(exchange)?, files, id)?;
+        let head = with_replay(self.head(exchange, 201), &first)
+            .field("Location", &url)
+            .field("Upload-Offset", &offset.to_string());
+        let head = with_expiry(head, first.change.is_none().then_some(first.time_ms));
+        exchange.reply(empty(head)).await
+    }
+
+    /// Returns the facts that identify a repeated head, and the maximum length of its body in bytes.
+    fn creation_facts(
+        &self,
+        head: &RequestHead,
+        files: &UserFiles,
+        is_new: bool,
+    ) -> Result<(FactDigest, u64), Error> {
+        check_version(head)?;
+        let concat = Concat::parse(head)?;
+        let (length, metadata) = (new_length(head, &concat)?, Metadata::parse(head)?);
+        let path = match concat {
+            Concat::Partial => TreePath::root(),
+            Concat::None | Concat::Final(_) => named_path(head, &metadata)?,
+        };
+        // Each replay returns another URL for the same part.
+        let (parts, body_max_bytes) = match &concat {
+            Concat::Final(urls) => (self.parts_of(files, urls)?, 0),
+            Concat::None | Concat::Partial => (Vec::new(), length.unwrap_or(u64::MAX)),
+        };
+        let parts: Vec<u8> = parts.iter().flat_map(|id| id.0).collect();
+        let facts = FactDigest::of("tus")
+            .and(path.as_str())
+            .and(parts)
+            .and_number(length)
+            .and([u8::from(is_new)]);
+        Ok((metadata.add_to(facts), body_max_bytes))
     }
 
     /// Creates an upload in the directory of a link. `name` is that of the file if the link has one.
@@ -41,7 +110,7 @@ impl Api {
             Some(name) => Ok(TreePath::from_walk(name)),
             None => metadata.file_path(),
         };
-        self.begin_upload(exchange, true, path).await
+        self.begin_upload(exchange, true, path, None).await
     }
 
     /// Creates an upload to the path that `path` returns, from the root of the request on.
@@ -50,6 +119,7 @@ impl Api {
         exchange: &mut Exchange,
         is_new: bool,
         path: impl FnOnce(&RequestHead, &Metadata) -> Result<TreePath, Error>,
+        keyed: Option<(Rc<KeyedRequest>, FactDigest)>,
     ) -> Result<(), Error> {
         let files = exchange.files()?;
         log_creator(exchange, &files);
@@ -70,6 +140,9 @@ impl Api {
             mtime: metadata.modified_at(),
             metadata: metadata.text,
         })?;
+        if let Some((request, facts)) = keyed {
+            upload.use_key(request, facts);
+        }
         if let Concat::Final(urls) = concat {
             TusBody::new(exchange, None, 0)?.expect_end().await?;
             upload.join(&self.parts_of(&files, &urls)?, urls).await?;
@@ -83,12 +156,17 @@ impl Api {
             upload.append(body, announced).await?;
         }
         let status = upload.status()?;
-        let facts = [*files.association().as_bytes(), status.id.0].concat();
-        let url = format!("{base}{URL_PATH}{}", self.secrets.seal(CONTEXT, &facts)?);
+        let url = self.upload_url(&base, &files, status.id)?;
         let head = self.head(exchange, 201).field("Location", &url);
         exchange.note_committer(files.committer_shard());
         let head = with_progress(exchange, head, &status);
         exchange.reply(empty(head)).await
+    }
+
+    /// Returns a new URL of an upload.
+    fn upload_url(&self, base: &str, files: &UserFiles, id: Id) -> Result<String, Error> {
+        let facts = [*files.association().as_bytes(), id.0].concat();
+        Ok(format!("{base}{URL_PATH}{}", self.secrets.seal(CONTEXT, &facts)?))
     }
 
     /// Returns the scheme and the host of an upload's URL; nothing unless the client asks for them.

@@ -6,6 +6,7 @@ use base64::engine::{DecodePaddingMode, Engine as _, GeneralPurpose, GeneralPurp
 use filegrid_auth::{LINK_PATH, SHARE_PATH};
 use filegrid_base::error::Error;
 use filegrid_base::error_code::ErrorCode;
+use filegrid_files::FactDigest;
 use filegrid_http::exchange::{RequestHead, ResponseHead};
 use filegrid_http::upload_body::has_media_type;
 use filegrid_tree::TreePath;
@@ -179,6 +180,15 @@ impl Metadata {
             metadata.values.push((key.to_owned(), value));
         }
         Ok(metadata)
+    }
+
+    /// Adds the pairs to a digest, sorted: some clients send them in a random order.
+    pub(super) fn add_to(&self, digest: FactDigest) -> FactDigest {
+        let mut pairs: Vec<_> = self.values.iter().collect();
+        pairs.sort_unstable();
+        pairs
+            .into_iter()
+            .fold(digest, |digest, (key, value)| digest.and(key).and(value))
     }
 
     /// Returns `modifiedAt` if it is a time in Unix milliseconds. Clients may use that key otherwise.

@@ -263,7 +263,12 @@ fn with_progress(exchange: &Exchange, head: ResponseHead, status: &UploadStatus)
         metrics::mine().via(exchange.via()).changes.add(1);
         return head.field("Filegrid-Event", &change.to_string());
     }
-    let Some(last_byte_ms) = status.last_byte_ms else {
+    with_expiry(head, status.last_byte_ms)
+}
+
+/// Adds the time at which an upload expires, if it is unfinished.
+fn with_expiry(head: ResponseHead, last_byte_ms: Option<i64>) -> ResponseHead {
+    let Some(last_byte_ms) = last_byte_ms else {
         return head;
     };
     let expires_s = (last_byte_ms + TUS_UPLOAD_LIFETIME_MS) / 1000;

@@ -1,0 +1,313 @@
+//! Idempotency keys: the results of uploads, which a client gets again if it repeats its request.
+//!
+//! The keys of a user form a numbered queue. Thus neither the limit nor the expiry has to search or to keep an index in
+//! memory.
+//!
+//! # Layout
+//!
+//! The *owner* is the association (16) and a digest of the user (16). Values are little endian.
+//!
+//! | key | value |
+//! |---|---|
+//! | `wyk`, owner, digest of the key (16) | [`StoredResult`] |
+//! | `wyq`, owner, number (8, big endian) | time in Unix milliseconds (8), digest of the key (16) |
+//! | `wyu`, owner | number of the oldest key (8), number of the next key (8) |
+//!
+//! # Crash
+//!
+//! These rows are in the same batch of the log as the files or the new upload. After a crash there are all or none.
+
+use std::ops::{ControlFlow, Range};
+use std::sync::Arc;
+
+use filegrid_base::trusted_clock::{self, TrustedTime};
+use filegrid_base::uring;
+use filegrid_common::calendar::DAY_MS;
+use filegrid_tree::{AssociationId, Id, View};
+
+use super::claims::WithQueuedRows;
+use super::consumer_rows::ConsumerRow;
+use super::{ChangeId, Committer};
+use crate::kv::read_decoded;
+use crate::limits::{IDEMPOTENCY_KEY_LIFETIME_MS, IDEMPOTENCY_KEY_MIN_LIFETIME_MS};
+use crate::{Consumer, Store, StoreError};
+
+/// Keys that expire in one step: some 40 KiB of records.
+const EXPIRED_STEP_COUNT: usize = if cfg!(test) { 2 } else { 250 };
+/// Name of the rows in errors.
+const ROW_NAME: &str = "an idempotency key";
+
+/// Idempotency key of a user.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub struct IdempotencyKey {
+    /// Association of the user.
+    pub association: AssociationId,
+    /// Digest of the user's identity.
+    pub user: [u8; 16],
+    /// Digest of the text that the client has chosen.
+    pub name: [u8; 16],
+}
+
+/// Key that a change uses up.
+#[derive(Debug, Clone)]
+pub struct KeyUse {
+    /// The key. Its references show if a commit with it is still possible.
+    pub key: Arc<IdempotencyKey>,
+    /// Digest of the request.
+    pub request: [u8; 16],
+    /// Number of keys that the user may have.
+    pub max_count: u64,
+}
+
+/// Result of the request that has used up a key.
+///
+/// # Layout
+///
+/// Digest of the request (16), time (8). Then 0, or 1 with the node (8), log (1) and sequence (8) of the change. Then
+/// 0, or 1 with the ID (16) and the stored length (8) of the upload resource.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct StoredResult {
+    /// Digest of the request.
+    pub request: [u8; 16],
+    /// Time of the commit in Unix milliseconds.
+    pub time_ms: i64,
+    /// Change by which the request has published files.
+    pub change: Option<ChangeId>,
+    /// Upload resource that the request has created, with its length in bytes at that time.
+    pub upload: Option<(Id, u64)>,
+}
+
+impl StoredResult {
+    fn encode(&self) -> Vec<u8> {
+        let mut out = [self.request.as_slice(), &self.time_ms.to_le_bytes()].concat();
+        out.push(self.change.is_some().into());
+        if let Some(change) = self.change {
+            out.extend(change.node.to_le_bytes());
+            out.push(change.log);
+            out.extend(change.sequence.to_le_bytes());
+        }
+        out.push(self.upload.is_some().into());
+        if let Some((id, length)) = self.upload {
+            out.extend(id.0);
+            out.extend(length.to_le_bytes());
+        }
+        out
+    }
+
+    fn decode(mut value: &[u8]) -> Option<Self> {
+        let rest = &mut value;
+        Some(Self {
+            request: take(rest)?,
+            time_ms: i64::from_le_bytes(take(rest)?),
+            change: match take(rest)? {
+                [0] => None,
+                [_] => Some(ChangeId {
+                    node: u64::from_le_bytes(take(rest)?),
+                    log: u8::from_le_bytes(take(rest)?),
+                    sequence: u64::from_le_bytes(take(rest)?),
+                }),
+            },
+            upload: match take(rest)? {
+                [0] => None,
+                [_] => Some((Id(take(rest)?), u64::from_le_bytes(take(rest)?))),
+            },
+        })
+    }
+}
+
+fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
+    bytes.split_off(..N)?.try_into().ok()
+}
+
+impl IdempotencyKey {
+    fn row(&self) -> Vec<u8> {
+        Consumer::IdempotencyKey.key(&[self.association.as_bytes(), &self.user, &self.name])
+    }
+}
+
+/// Keys of one user in the order of their use, with the rows that change them.
+struct KeyQueue<'a> {
+    view: &'a dyn View,
+    owner: &'a [u8],
+    numbers: Range<u64>,
+    rows: Vec<ConsumerRow>,
+}
+
+impl<'a> KeyQueue<'a> {
+    fn read(view: &'a dyn View, owner: &'a [u8]) -> Result<Self, StoreError> {
+        let numbers = read_decoded(view, &Consumer::KeyOwner.key(&[owner]), ROW_NAME, |mut value| {
+            Some(u64::from_le_bytes(take(&mut value)?)..u64::from_le_bytes(take(&mut value)?))
+        })?;
+        Ok(Self {
+            view,
+            owner,
+            numbers: numbers.unwrap_or_default(),
+            rows: Vec::new(),
+        })
+    }
+
+    fn count(&self) -> u64 {
+        self.numbers.end.saturating_sub(self.numbers.start)
+    }
+
+    fn entry_row(&self, number: u64) -> Vec<u8> {
+        Consumer::KeyQueue.key(&[self.owner, &number.to_be_bytes()])
+    }
+
+    /// Returns the time and the name of the oldest key. The queue must not be empty.
+    fn oldest(&self) -> Result<(i64, [u8; 16]), StoreError> {
+        let entry = read_decoded(
+            self.view,
+            &self.entry_row(self.numbers.start),
+            ROW_NAME,
+            |mut value| Some((i64::from_le_bytes(take(&mut value)?), take(&mut value)?)),
+        )?;
+        // A missing entry counts as expired, so that it cannot block the others.
+        Ok(entry.unwrap_or_default())
+    }
+
+    fn push(&mut self, time_ms: i64, name: &[u8; 16]) {
+        let value = [time_ms.to_le_bytes().as_slice(), name].concat();
+        self.rows.push((self.entry_row(self.numbers.end), Some(value)));
+        self.numbers.end += 1;
+    }
+
+    fn pop(&mut self) {
+        self.rows.push((self.entry_row(self.numbers.start), None));
+        self.numbers.start += 1;
+    }
+
+    /// Removes the oldest key, which has this name, with its result.
+    fn forget_oldest(&mut self, name: &[u8; 16]) {
+        self.pop();
+        self.rows
+            .push((Consumer::IdempotencyKey.key(&[self.owner, name]), None));
+    }
+
+    /// Returns the changed rows; none if the queue is unchanged.
+    fn into_rows(mut self) -> Vec<ConsumerRow> {
+        if !self.rows.is_empty() {
+            let Range { start, end } = self.numbers;
+            let value = (start < end).then(|| [start, end].map(u64::to_le_bytes).concat());
+            self.rows.push((Consumer::KeyOwner.key(&[self.owner]), value));
+        }
+        self.rows
+    }
+}
+
+impl Store {
+    /// Returns the result of the request that has used up a key; `None` if no such request is applied.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError::TooFewCopies`] while the reply to that request would have to wait too, or the tree cannot be read.
+    pub fn stored_result(&self, key: &IdempotencyKey) -> Result<Option<StoredResult>, StoreError> {
+        let result = read_decoded(self.view().as_ref(), &key.row(), ROW_NAME, StoredResult::decode)?;
+        if result.is_some() && self.0.disk.lacks_copies() {
+            return Err(StoreError::TooFewCopies);
+        }
+        Ok(result)
+    }
+}
+
+impl Committer {
+    /// Refuses a key that an applied or queued request has used up.
+    ///
+    /// It precedes the check of quotas, so that a repeated request takes no room from the bin.
+    pub(super) fn check_key(&self, used: Option<&KeyUse>) -> Result<(), StoreError> {
+        if let Some(used) = used
+            && WithQueuedRows(self, self.rows.snapshot().as_ref()).get(&used.key.row(), &mut |_| {})?
+        {
+            return Err(StoreError::KeyInUse);
+        }
+        Ok(())
+    }
+
+    /// Returns the rows that store a checked key with its result.
+    ///
+    /// At the limit, the key replaces the user's oldest key.
+    pub(super) fn key_rows(
+        &self,
+        used: &KeyUse,
+        change: Option<ChangeId>,
+        upload: Option<(Id, u64)>,
+    ) -> Result<Vec<ConsumerRow>, StoreError> {
+        let (key, snapshot) = (&used.key, self.rows.snapshot());
+        let view = WithQueuedRows(self, snapshot.as_ref());
+        let owner = [*key.association.as_bytes(), key.user];
+        let mut queue = KeyQueue::read(&view, owner.as_flattened())?;
+        if queue.count() >= used.max_count {
+            let (time_ms, name) = queue.oldest()?;
+            if time_ms
+                > trusted_clock::now()
+                    .minus_ms(IDEMPOTENCY_KEY_MIN_LIFETIME_MS)
+                    .earliest_ms()
+            {
+                return Err(StoreError::TooManyKeys(used.max_count));
+            }
+            queue.forget_oldest(&name);
+        }
+        let result = StoredResult {
+            request: used.request,
+            time_ms: trusted_clock::stamp_ms(),
+            change,
+            upload,
+        };
+        queue.push(result.time_ms, &key.name);
+        queue.rows.push((key.row(), Some(result.encode())));
+        Ok(queue.into_rows())
+    }
+
+    /// Removes the idempotency keys that have expired at `now`, of one association or of all in this log.
+    ///
+    /// # Errors
+    ///
+    /// If the tree cannot be read, or the log is full or fenced.
+    pub async fn expire_keys(&self, only: Option<AssociationId>, now: TrustedTime) -> Result<(), StoreError> {
+        let kind = Consumer::KeyOwner;
+        let (mut from, to) = only.map_or_else(|| kind.range(), |one| kind.range_of(one));
+        loop {
+            let mut next = None;
+            self.rows.snapshot().scan(&from, &to, &mut |key, _| {
+                next = Some(key.to_vec());
+                ControlFlow::Break(())
+            })?;
+            let Some(row) = next else { return Ok(()) };
+            let owner = row.get(kind.prefix_bytes()..).unwrap_or_default();
+            let step = || {
+                let rows = self.expired_rows(owner, now)?;
+                (!rows.is_empty())
+                    .then(|| self.append_consumer_rows(&rows))
+                    .transpose()
+            };
+            while let Some(applied) = self.when_ready(step).await? {
+                applied.await.map_err(|_| StoreError::Fenced)?;
+            }
+            from = [row.as_slice(), &[0]].concat();
+            uring::yield_now().await;
+        }
+    }
+
+    /// Returns the rows for one step of the expiry of a user's keys; none at its end.
+    fn expired_rows(&self, owner: &[u8], now: TrustedTime) -> Result<Vec<ConsumerRow>, StoreError> {
+        if !AssociationId::split_from(owner).is_some_and(|(association, _)| self.owns(association)) {
+            return Ok(Vec::new());
+        }
+        let snapshot = self.rows.snapshot();
+        let view = WithQueuedRows(self, snapshot.as_ref());
+        let mut queue = KeyQueue::read(&view, owner)?;
+        for _ in queue.numbers.clone().take(EXPIRED_STEP_COUNT) {
+            let (time_ms, name) = queue.oldest()?;
+            if time_ms <= now.minus_ms(IDEMPOTENCY_KEY_LIFETIME_MS).earliest_ms() {
+                queue.forget_oldest(&name);
+            } else if time_ms > now.latest_ms().saturating_add(DAY_MS) {
+                // The clock was far ahead. The key would keep all later keys until that date.
+                queue.pop();
+                queue.push(now.latest_ms(), &name);
+            } else {
+                break;
+            }
+        }
+        Ok(queue.into_rows())
+    }
+}
