@@ -73,6 +73,7 @@ const WITHOUT_FILES: &str = "
     GET /ftpaccounts/search
     GET DELETE /ftpaccounts/id/{id}
     DELETE /api/links/{id}
+    POST /api/upload/settle
     GET /uploads
     DELETE /uploads/{id}
     GET /shares

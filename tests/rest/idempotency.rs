@@ -372,3 +372,22 @@ fn keys_make_room_after_a_day_and_expire_after_a_week() {
     executed(send(&server, "a"));
     assert_full(send(&server, "c"));
 }
+
+#[test]
+fn a_settled_key_keeps_its_outcome() {
+    let mut server = Server::start();
+    let settle = |server: &Server, key| {
+        server.request(&server.token, "POST", "/api/upload/settle", &[(KEY, key)], b"")
+    };
+    let first = executed(upload(&server, "early", &file("a", b"1")));
+    let running = pause(&server, "/api/upload", &[FORM, (KEY, "late")], &file("b", b"2"));
+    let outcomes = |server: &Server| ["early", "late"].map(|key| settle(server, key).json()["stored"].take());
+    assert_eq!(outcomes(&server), [true, false]);
+    running().is_problem(410);
+    server.kill_and_restart();
+    begin(&server, "late", "b", 1, b"2").is_problem(410);
+    assert_eq!(outcomes(&server), [true, false]);
+    assert_replays(&upload(&server, "early", &file("a", b"1")), &first);
+    assert_eq!(server.get("/b").status, 404);
+    settle(&server, "").is_problem(400);
+}

@@ -56,6 +56,11 @@ fn transfers() -> Vec<Route<Api>> {
         single.files("GET, HEAD, POST", "/api/download/single", Api::download),
         files("prepare", &[Scope::FileRead]).files("POST", "/api/download/prepare", Api::prepare),
         multi.files("GET, HEAD, POST", "/api/download/multi", Api::download_prepared),
+        RouteRules::relayed("uploads", &[Scope::FileCreate]).files(
+            "POST",
+            "/api/upload/settle",
+            Api::settle_upload,
+        ),
         unfinished.paged().files(GET, "/uploads", Api::list_uploads),
         unfinished.files("DELETE", "/uploads/{id}", Api::cancel_upload),
     ]

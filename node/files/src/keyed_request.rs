@@ -180,6 +180,25 @@ impl KeyedRequest {
         Ok(result)
     }
 
+    /// Returns true if an upload has used up the key. Otherwise uses it up, so that no upload can.
+    ///
+    /// # Errors
+    ///
+    /// If the outcome is unknown.
+    pub async fn settle(&self) -> Result<bool, Error> {
+        if let Some(first) = self.first_result()? {
+            return Ok(first.is_upload());
+        }
+        let closed = self
+            .files
+            .store()
+            .close_key(self.describe(FactDigest::of("settle")))
+            .await;
+        // The result is read again, because it counts only once enough replicas have it.
+        let refusal = closed.err().unwrap_or(StoreError::KeyInUse).into();
+        Ok(self.result_despite(refusal).await?.is_upload())
+    }
+
     /// Checks that this request repeats the first one.
     ///
     /// # Errors

@@ -10,9 +10,9 @@ use futures::future::{Either, LocalBoxFuture, select};
 
 use super::log::RecordLocation;
 use super::{
-    ChangeId, ChangeSource, Committer, FileStream, InlineBlob, PinSet, Pinned, Residence, ResumableCommand,
-    ResumableOp, StagedBlob, StagedContent, Store, StoreError, Submission, UploadCommand, UploadOp,
-    UploadReply, VersionRange,
+    ChangeId, ChangeSource, Committer, FileStream, InlineBlob, KeyUse, PinSet, Pinned, Residence,
+    ResumableCommand, ResumableOp, StagedBlob, StagedContent, Store, StoreError, Submission, UploadCommand,
+    UploadOp, UploadReply, VersionRange,
 };
 
 /// A request of another thread to the shard of a log.
@@ -29,6 +29,8 @@ pub enum CommitterRequest {
     Activities(AssociationId, Vec<u8>, Vec<(Vec<u8>, Option<Vec<u8>>)>, Reply<()>),
     /// See [`Store::count_download`].
     ShareDownload(AssociationId, String, DownloadCount, Reply<()>),
+    /// See [`Store::close_key`].
+    CloseKey(Box<KeyUse>, Reply<()>),
     /// See [`Committer::stage`].
     Stage(InlineBlob, Reply<StagedBlob>),
     /// See [`StoreClient::read`](super::StoreClient::read).
@@ -90,6 +92,7 @@ impl CommitterRequest {
             Self::ShareDownload(association, id, count, reply) => {
                 drop(reply.send(committer.count_download(association, id, count).await))
             }
+            Self::CloseKey(used, reply) => drop(reply.send(committer.close_key(&used).await)),
             Self::Stage(blob, reply) => drop(reply.send(committer.stage(&blob).await)),
             Self::Move(association, arriving, request, reply) => {
                 drop(reply.send(Box::pin(store.execute_move(association, arriving, &request)).await))
@@ -260,6 +263,17 @@ impl Store {
             CommitterRequest::ShareDownload(association, id, count, reply)
         })
         .await
+    }
+
+    /// Uses up an idempotency key without an upload. Returns when that is durable.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError::KeyInUse`], [`StoreError::TooManyKeys`], or the log is full or fenced.
+    pub async fn close_key(&self, used: Box<KeyUse>) -> Result<(), StoreError> {
+        let log = self.log_of(used.key.association);
+        self.request_committer(log, |reply| CommitterRequest::CloseKey(used, reply))
+            .await
     }
 
     /// Writes a small blob to the log before the change that will refer to it.

@@ -9,7 +9,7 @@ use filegrid_files::{KeyedRequest, StoredResult, UserFiles};
 use filegrid_http::exchange::{Exchange, RequestHead, ResponseHead};
 use filegrid_http::problem::status;
 use filegrid_http::relay::NodeQuery;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::Api;
 
@@ -45,6 +45,7 @@ pub(super) async fn run_once(
     discard: impl AsyncFnOnce(&mut Exchange) -> Result<(), Error>,
 ) -> Result<Option<StoredResult>, Error> {
     let first = match request.first_result()? {
+        Some(first) if !first.is_upload() => first,
         Some(first) => match discard(exchange).await {
             // The first request was well-formed, so this one differs.
             Err(error) if matches!(status(&error), Some(400 | 411 | 412 | 413 | 415 | 460)) => {
@@ -60,6 +61,11 @@ pub(super) async fn run_once(
             Err(refusal) => request.result_despite(refusal).await?,
         },
     };
+    if !first.is_upload() {
+        return Err(Error::Gone(
+            "this Idempotency-Key was settled as not stored: use a new key".to_owned(),
+        ));
+    }
     request.check_repeats(&first)?;
     Ok(Some(first))
 }
@@ -74,6 +80,14 @@ pub(super) fn with_replay(head: ResponseHead, first: &StoredResult) -> ResponseH
 }
 
 impl Api {
+    /// `POST /api/upload/settle`: tells for good whether an upload with a key was stored.
+    pub(crate) async fn settle_upload(&self, exchange: &mut Exchange, files: UserFiles) -> Result<(), Error> {
+        let request = keyed_request(exchange.head(), &files);
+        let request = request.ok_or_else(|| Error::BadRequest("Idempotency-Key is missing".to_owned()))?;
+        self.json_of(exchange, &json!({ "stored": request.settle().await? }))
+            .await
+    }
+
     /// Returns true if a user's home node is known to honour keys. It may have an earlier version.
     pub(crate) async fn honours_keys(&self, exchange: &mut Exchange, principal: &Principal) -> bool {
         if self.registrar.current().cluster_version() >= Level::V0_5 {

@@ -78,6 +78,12 @@ pub struct StoredResult {
 }
 
 impl StoredResult {
+    /// Returns false if the key was settled before any upload used it.
+    #[must_use]
+    pub fn is_upload(&self) -> bool {
+        self.change.is_some() || self.upload.is_some()
+    }
+
     fn encode(&self) -> Vec<u8> {
         let mut out = [self.request.as_slice(), &self.time_ms.to_le_bytes()].concat();
         out.push(self.change.is_some().into());
@@ -256,6 +262,18 @@ impl Committer {
         queue.push(result.time_ms, &key.name);
         queue.rows.push((key.row(), Some(result.encode())));
         Ok(queue.into_rows())
+    }
+
+    /// Uses up a key without an upload. Returns when that is durable and applied.
+    pub(crate) async fn close_key(&self, used: &KeyUse) -> Result<(), StoreError> {
+        let append = || {
+            self.check_key(Some(used))?;
+            self.append_consumer_rows(&self.key_rows(used, None, None)?)
+        };
+        self.when_ready(append)
+            .await?
+            .await
+            .map_err(|_| StoreError::Fenced)
     }
 
     /// Removes the idempotency keys that have expired at `now`, of one association or of all in this log.

@@ -20,6 +20,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use filegrid_base::error::Error;
+use filegrid_base::error_code::ErrorCode;
 use filegrid_base::{clock, metrics, uring};
 use filegrid_common::calendar::http_date;
 use filegrid_files::limits::TUS_UPLOAD_LIFETIME_MS;
@@ -209,7 +210,7 @@ pub(crate) fn shown_error(head: &RequestHead, error: Error) -> Error {
     }
     match error {
         Error::Timeout(_) => Error::Disconnected,
-        Error::TooManyRequests { detail, .. } => Error::Locked(detail),
+        Error::TooManyRequests { detail, .. } => Error::Locked(detail).with(ErrorCode::Locked.at("maxSessions")),
         Error::Unavailable { .. } | Error::Gateway(_) | Error::StorageFull | Error::QuotaExceeded(_)
             if head.method() == "HEAD" =>
         {
