@@ -32,5 +32,6 @@ mod secure;
 mod ship;
 mod sign_on;
 mod transfers;
+mod unattended;
 mod uploads;
 mod version;

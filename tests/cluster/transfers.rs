@@ -51,6 +51,10 @@ impl Machine {
     }
 
     pub(super) fn command(&self, words: &[&str]) -> Command {
+        self.text_command(&[&["--json"], words].concat())
+    }
+
+    pub(super) fn text_command(&self, words: &[&str]) -> Command {
         let mut command = Command::new(built_programs::directory().join("filegridctl"));
         command
             .current_dir(self.home.path())
@@ -60,7 +64,7 @@ impl Machine {
                 .iter()
                 .map(|(name, value)| (format!("FILEGRIDCTL_{name}"), value)),
         );
-        command.arg("--json").args(words);
+        command.args(words);
         command.args(
             self.ports
                 .iter()

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use filegrid_common::config_loader::variables;
+use filegrid_transfer::network::{ClientNetwork, describe, is_untrusted};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -62,18 +63,15 @@ impl AdminClient {
     /// Creates a client for the node and token of the configuration.
     #[must_use]
     pub fn new(settings: AdminSettings) -> Self {
-        let mut config = Agent::config_builder()
+        let config = Agent::config_builder()
             .timeout_global(Some(Duration::from_secs(TIMEOUT_S)))
-            .timeout_connect(Some(Duration::from_secs(CONNECT_TIMEOUT_S)))
-            .http_status_as_error(false)
-            // Proxies and other servers must not receive the token.
-            .proxy(None)
-            .max_redirects(0);
-        if let Some(tls) = &settings.tls {
-            config = config.tls_config(tls.clone());
-        }
+            .timeout_connect(Some(Duration::from_secs(CONNECT_TIMEOUT_S)));
+        let network = ClientNetwork {
+            tls: settings.tls.clone(),
+            proxy: None,
+        };
         Self(Backend::Node(NodeApi {
-            agent: config.build().into(),
+            agent: network.agent(config),
             settings,
         }))
     }
@@ -252,15 +250,13 @@ impl NodeApi {
     ) -> Result<(StatusCode, String), String> {
         let address = &self.settings.address;
         let failed = |error: ureq::Error| {
+            let cause = describe(&error);
             if is_unreachable(&error) {
-                unreachable_message(address, &error)
-            } else if error.to_string().contains("invalid peer certificate") {
-                format!(
-                    "cannot trust the operator's API at {address}: {error}; use a name that its certificate has, and \
-                     set SSL_CERT_FILE to the certificate if it is self-signed"
-                )
+                unreachable_message(address, &cause)
+            } else if is_untrusted(&error) {
+                format!("cannot trust the operator's API at {address}: {cause}")
             } else {
-                format!("no response from the operator's API at {address}: {error}; {advice}")
+                format!("no response from the operator's API at {address}: {cause}; {advice}")
             }
         };
         let mut response = response.map_err(failed)?;

@@ -9,6 +9,7 @@ use clap::Args;
 use filegrid_common::config_loader::variables;
 use filegrid_common::text_file;
 use filegrid_common::unique_names::UniqueNames;
+use filegrid_transfer::network::describe;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use ureq::http::Response;
@@ -16,7 +17,7 @@ use ureq::{Agent, Body};
 
 use crate::admin_client::read;
 use crate::output::CommandOutput;
-use crate::{settings, tls};
+use crate::{network, settings};
 
 /// Exit status of a dry run that has found differences.
 const DIFFERS_STATUS: u8 = 3;
@@ -46,6 +47,10 @@ pub(crate) struct ApplyOptions {
     /// URL of the REST API.
     #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:8080")]
     server: String,
+    /// HTTP proxy that tunnels the connection to an https:// server [default: FILEGRIDCTL_PROXY].
+    /// Without one, HTTPS_PROXY is used if the direct connection fails.
+    #[arg(long, value_name = "URL")]
+    proxy: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -71,7 +76,11 @@ impl ApplyOptions {
     pub(crate) fn run(&self, config: Option<&Path>) -> Result<CommandOutput, String> {
         let document = read_document(&self.file)?;
         let keys = settings::load_user_keys(config, variables())?;
-        let (agent, server) = (agent(&self.server)?, self.server.trim_end_matches('/'));
+        let network = network::to_servers(std::slice::from_ref(&self.server), self.proxy.as_deref(), config)?;
+        let timeouts = Agent::config_builder()
+            .timeout_connect(Some(CONNECT_TIMEOUT))
+            .timeout_global(Some(TIMEOUT));
+        let (agent, server) = (network.agent(timeouts), self.server.trim_end_matches('/'));
         let request = agent
             .post(format!("{server}/apiaccess/auth"))
             .content_type("application/json");
@@ -220,27 +229,13 @@ fn expand(mut text: &str, variable: &dyn Fn(&str) -> Option<String>) -> Result<S
     Ok(expanded + text)
 }
 
-fn agent(url: &str) -> Result<Agent, String> {
-    let mut config = Agent::config_builder()
-        .http_status_as_error(false)
-        // Proxies and other servers must not receive the keys.
-        .max_redirects(0)
-        .proxy(None)
-        .timeout_connect(Some(CONNECT_TIMEOUT))
-        .timeout_global(Some(TIMEOUT));
-    if url.starts_with("https:") {
-        config = config.tls_config(tls::config_for(url)?);
-    }
-    Ok(config.build().into())
-}
-
 /// Returns the JSON of a successful response, or the cause of a failure with a line for each fault.
 fn receive(response: Result<Response<Body>, ureq::Error>) -> Result<Value, String> {
-    let mut response = response.map_err(|error| error.to_string())?;
+    let mut response = response.map_err(|error| describe(&error))?;
     let text = response
         .body_mut()
         .read_to_string()
-        .map_err(|error| error.to_string())?;
+        .map_err(|error| describe(&error))?;
     let (status, body): (_, Value) = (response.status(), serde_json::from_str(&text).unwrap_or_default());
     if status.is_success() {
         return Ok(body);

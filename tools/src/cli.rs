@@ -57,7 +57,7 @@ pub struct Cli {
     /// Configuration with the members, the operator's API and credentials, as written by `cluster init`.
     /// FILEGRIDCTL_<KEY> variables override it.
     #[arg(long, value_name = "FILE", global = true)]
-    config: Option<PathBuf>,
+    pub(crate) config: Option<PathBuf>,
     /// Print JSON instead of text, also for errors.
     #[arg(long, global = true)]
     pub json: bool,
@@ -426,10 +426,10 @@ impl Cli {
             Topic::Account(command) => command.run(&node_or_members()?),
             Topic::Bin(command) => command.run(&self.admin_client()?),
             Topic::Apply(options) => options.run(self.config.as_deref()),
-            Topic::Push(options) => options.run(self.config.as_deref()),
-            Topic::Pull(options) => options.run(self.config.as_deref(), self.json),
+            Topic::Push(options) => options.run(self),
+            Topic::Pull(options) => options.run(self),
             Topic::SecretsKey(command) => command.run(&self.admin_client()?),
-            Topic::Import(command) => command.run(&self.admin_client()?),
+            Topic::Import(command) => command.run(&self.admin_client()?, self),
             Topic::Webhook(command) => webhook(&self.admin_client()?, command),
             Topic::Mirror(Mirror::List) => self.admin_client()?.list_mirrors(),
             Topic::Mirror(Mirror::Show { id }) => self.admin_client()?.show_mirror(*id),

@@ -101,12 +101,9 @@ fn describe_group(overview: &Overview, group: &Group, shared: Option<&SharedDoma
     }
     let mut replicas = BTreeMap::new();
     for node in group.nodes() {
-        text += &describe_replica(overview, group.id, node);
-        replicas.extend(
-            overview
-                .report_of(group.id, node)
-                .map(|report| (name(node), replica_json(report))),
-        );
+        let report = overview.report_of(group.id, node);
+        text += &describe_replica(overview, group.id, node, report);
+        replicas.extend(report.map(|report| (name(node), replica_json(report))));
     }
     let names = |nodes: &[u64]| nodes.iter().copied().map(name).collect::<Vec<_>>();
     let moving = group
@@ -240,20 +237,19 @@ fn last_change(overview: &Overview, group: u64, node: u64) -> Option<String> {
 ///
 /// Its reason for not serving has ended with that.
 pub(crate) fn describe_forced(overview: &Overview, group: u64, node: u64) -> String {
-    let mut overview = overview.clone();
-    let reports = overview.replicas.values_mut().flat_map(BTreeMap::values_mut);
-    reports.for_each(|report| report.failure = None);
-    describe_replica(&overview, group, node)
+    let report = overview.report_of(group, node).map(|report| ReplicaReport {
+        failure: None,
+        ..report.clone()
+    });
+    describe_replica(overview, group, node, report.as_ref())
 }
 
 /// Returns a line for each remark of a replica. A learner of version 0.4 reports only its age.
-fn describe_replica(overview: &Overview, group: u64, node: u64) -> String {
+fn describe_replica(overview: &Overview, group: u64, node: u64, report: Option<&ReplicaReport>) -> String {
     let age = || {
         Vec::from_iter(last_change(overview, group, node).map(|time| format!("has no changes after {time}")))
     };
-    let remarks = overview
-        .report_of(group, node)
-        .map_or_else(age, ReplicaReport::remarks);
+    let remarks = report.map_or_else(age, ReplicaReport::remarks);
     let line =
         |remark: &String| format!("  the replica of group {group:016x} on node {node:016x} {remark}\n");
     remarks.iter().map(line).collect()

@@ -2,11 +2,13 @@
 //!
 //! Names and paths of customers must not control the terminal, so all output is escaped here.
 
+use std::io::{self, Write as _};
 use std::process::ExitCode;
 
 use clap::Parser;
 use filegrid_common::safe_text::{escape_json, escape_lines};
 use filegridctl::cli::Cli;
+use filegridctl::output::tell;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -16,26 +18,31 @@ fn main() -> ExitCode {
     // With --json, programs parse standard error as one object.
     if !cli.json {
         for warning in filegridctl::settings::mistyped_variables() {
-            eprintln!("filegridctl: {}", escape_lines(&warning));
+            tell(&format!("filegridctl: {warning}"));
         }
     }
-    match cli.run() {
-        Ok(report) => {
-            if cli.json {
-                println!("{}", escape_json(&report.json.to_string()));
-            } else {
-                print!("{}", escape_lines(&report.text));
-            }
-            ExitCode::from(report.status)
+    run(&cli).unwrap_or_else(|why| {
+        if cli.json {
+            tell(&escape_json(&serde_json::json!({ "error": why }).to_string()));
+        } else {
+            tell(&format!("filegridctl: {why}"));
         }
-        Err(why) => {
-            if cli.json {
-                let error = serde_json::json!({ "error": why });
-                eprintln!("{}", escape_json(&error.to_string()));
-            } else {
-                eprintln!("filegridctl: {}", escape_lines(&why));
-            }
-            ExitCode::FAILURE
-        }
+        ExitCode::FAILURE
+    })
+}
+
+fn run(cli: &Cli) -> Result<ExitCode, String> {
+    let (report, mut output) = (cli.run()?, io::stdout().lock());
+    let written = if cli.json {
+        writeln!(output, "{}", escape_json(&report.json.to_string()))
+    } else {
+        write!(output, "{}", escape_lines(&report.text))
+    };
+    match written.and_then(|()| output.flush()) {
+        // A reader such as `head` has all that it wants.
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(format!(
+            "the command has run, but its output cannot be written: {error}"
+        )),
+        _ => Ok(ExitCode::from(report.status)),
     }
 }

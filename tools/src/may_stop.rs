@@ -8,6 +8,7 @@ use filegrid_common::config_loader::INSTALLED;
 use filegrid_common::text_file;
 use filegrid_common::threads::new_runtime;
 use filegrid_meta::node_api::{StopAnswer, StopVerdict};
+use filegrid_transfer::network::ClientNetwork;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 use ureq::Agent;
@@ -53,12 +54,7 @@ pub(crate) fn local_addresses() -> Vec<String> {
 /// Asks the first process that replies on its metrics port if its machine may stop.
 pub(crate) fn ask_process(addresses: &[String], is_node_only: bool) -> Result<StopVerdict, String> {
     let config = Agent::config_builder().timeout_global(Some(CHECK_TIMEOUT));
-    let agent: Agent = config
-        .http_status_as_error(false)
-        .proxy(None)
-        .max_redirects(0)
-        .build()
-        .into();
+    let agent = ClientNetwork::default().agent(config);
     let mut cause = format!("{INSTALLED} has no readable configuration with a metrics port");
     for address in addresses {
         let request = agent.get(format!("http://{address}/may-stop?nodeOnly={is_node_only}"));

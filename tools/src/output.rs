@@ -1,5 +1,9 @@
 //! Output of a command.
 
+use std::io::{self, Write as _};
+
+use filegrid_common::safe_text::escape_lines;
+pub(crate) use filegrid_transfer::size;
 use serde_json::Value;
 
 /// Result of a command as text for people and as JSON for programs.
@@ -38,34 +42,7 @@ pub(crate) fn home_node(node: Option<&str>) -> String {
     node.map_or("no home node".to_owned(), |node| format!("home node {node}"))
 }
 
-/// Returns a size with a unit, such as `1.5 GiB`.
-#[allow(clippy::cast_precision_loss, reason = "one decimal is shown")]
-pub(crate) fn size(bytes: u64) -> String {
-    let mut value = bytes as f64;
-    for unit in ["bytes", "KiB", "MiB", "GiB"] {
-        if value < 1024.0 {
-            let decimals = usize::from(unit != "bytes");
-            return format!("{value:.decimals$} {unit}");
-        }
-        value /= 1024.0;
-    }
-    format!("{value:.1} TiB")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn sizes_have_units() {
-        for (bytes, expected) in [
-            (0, "0 bytes"),
-            (1023, "1023 bytes"),
-            (1536, "1.5 KiB"),
-            (5 << 30, "5.0 GiB"),
-            (3 << 40, "3.0 TiB"),
-        ] {
-            assert_eq!(size(bytes), expected);
-        }
-    }
+/// Writes a line to standard error. Unlike `eprintln!`, it does not panic if the reader has gone.
+pub fn tell(line: &str) {
+    let _ = writeln!(io::stderr(), "{}", escape_lines(line));
 }

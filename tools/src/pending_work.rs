@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use filegrid_common::registry::{Group, Node};
-use filegrid_common::safe_text::escape_lines;
 use filegrid_meta::node_api::Overview;
 use tokio::time::Instant;
 
@@ -128,7 +127,7 @@ impl ProgressLines {
     pub(crate) fn print(&mut self, line: &str) {
         self.last = (Instant::now(), line.to_owned());
         if self.is_shown {
-            eprintln!("{}", escape_lines(line));
+            crate::output::tell(line);
         }
     }
 

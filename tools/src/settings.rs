@@ -3,19 +3,20 @@
 use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use filegrid_common::authority_directory::OPERATOR;
 use filegrid_common::config_loader::{self, installed};
 use filegrid_common::rpc::{Destination, Identity, Security};
 use filegrid_meta::config;
 use filegrid_meta::member_list::MemberList;
+use rustls::ClientConfig;
 use serde::{Deserialize, Serialize};
-use ureq::tls::TlsConfig;
 
-use crate::tls;
+use crate::network;
 
 /// Keys for the operator's API and the REST API. No node may get them in its configuration.
-pub(crate) const ADMIN_KEYS: [&str; 7] = [
+pub(crate) const ADMIN_KEYS: [&str; 8] = [
     "admin",
     "operator_token",
     "association_key",
@@ -23,6 +24,7 @@ pub(crate) const ADMIN_KEYS: [&str; 7] = [
     "secret_key",
     "username",
     "password",
+    "proxy",
 ];
 
 /// Start of the names of environment variables.
@@ -48,6 +50,7 @@ struct Raw {
     secret_key: String,
     username: String,
     password: String,
+    proxy: String,
 }
 
 impl Default for Raw {
@@ -66,6 +69,7 @@ impl Default for Raw {
             secret_key: String::new(),
             username: String::new(),
             password: String::new(),
+            proxy: String::new(),
         }
     }
 }
@@ -88,7 +92,7 @@ pub struct AdminSettings {
     /// Host and port.
     pub address: String,
     /// Configuration of TLS; `None` for connections without.
-    pub tls: Option<TlsConfig>,
+    pub tls: Option<Arc<ClientConfig>>,
     /// The operator's token.
     pub token: String,
     /// File in `DATA` from which the token was read, unless it was configured.
@@ -117,7 +121,7 @@ pub fn load_admin(
         token if token.is_empty() => return Err(format!("operator_token: it is missing; {SET_TOKEN}")),
         token => (token, None),
     };
-    let tls = has_tls.then(|| tls::config_for(address));
+    let tls = has_tls.then(|| network::tls_for(address));
     Ok(AdminSettings {
         tls: tls.transpose()?,
         address: address.to_owned(),
@@ -163,6 +167,15 @@ pub(crate) fn load_account(
             serde_json::json!({ "username": username, "password": password }),
         )),
     }
+}
+
+/// Returns the URL of the proxy for the REST API; empty without one.
+pub(crate) fn load_proxy(
+    file: Option<&Path>,
+    variables: impl Iterator<Item = (String, String)>,
+) -> Result<String, String> {
+    let raw: Raw = config_loader::read(config_file(file).as_deref(), variables, VARIABLE_PREFIX)?;
+    Ok(raw.proxy)
 }
 
 /// Returns true if the configuration names a certificate or a secret for the members.

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use filegrid_common::registry::Access;
 
-use super::AssociationArg;
+use super::{AssociationArg, Cli};
 use crate::account::access;
 use crate::admin_client::AdminClient;
 use crate::import::files::FileImportOptions;
@@ -114,13 +114,18 @@ impl AccountImport {
 }
 
 impl Import {
-    pub(super) fn run(&self, client: &AdminClient) -> Result<CommandOutput, String> {
+    pub(super) fn run(&self, client: &AdminClient, cli: &Cli) -> Result<CommandOutput, String> {
         match self {
             Self::Files {
                 directory,
                 options,
                 association,
-            } => client.import_files(client.association_key(association.name())?, directory, options),
+            } => client.import_files(
+                client.association_key(association.name())?,
+                directory,
+                options,
+                cli,
+            ),
             Self::Vsftpd {
                 users,
                 vsftpd_conf,

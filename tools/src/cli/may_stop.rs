@@ -86,10 +86,10 @@ impl Drain {
         let mut output = client.drain(&id, true)?;
         // With --json, programs parse standard error as one object.
         for reason in verdict.reasons.iter().filter(|_| !cli.json) {
-            eprintln!(
+            crate::output::tell(&format!(
                 "filegridctl: warning about a stop: {}",
                 escape_lines(&reason.text)
-            );
+            ));
         }
         output.json = joined(
             output.json,

@@ -5,13 +5,15 @@ use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 
 use filegrid_common::clock::now_ms;
+use filegrid_transfer::{PushSource, TransferLogin, TransferOptions};
 use filegrid_tree::{AssociationId, TreePath};
 use serde::Deserialize;
 use serde_json::json;
 
 use crate::admin_client::{AdminClient, read};
-use crate::output::CommandOutput;
-use crate::transfer::{Login, Server, Source, TransferOptions};
+use crate::cli::Cli;
+use crate::output::{CommandOutput, tell};
+use crate::transfer::{check_named, output_of, session};
 
 /// Description of the API users that imports create.
 const DESCRIPTION: &str = "filegridctl import files";
@@ -41,8 +43,10 @@ impl AdminClient {
         association: AssociationId,
         directory: &Path,
         FileImportOptions { to, transfer }: &FileImportOptions,
+        cli: &Cli,
     ) -> Result<CommandOutput, String> {
-        let source = Source::open(directory, &TreePath::from_walk(to), transfer)?;
+        check_named(to, transfer)?;
+        let source = PushSource::open(directory, TreePath::from_walk(to).as_str(), transfer, false)?;
         self.warn_of_webhooks(association)?;
         let scopes = if transfer.deletes {
             "file.create file.list file.delete"
@@ -66,17 +70,15 @@ impl AdminClient {
                     let _ = self.update(user, &json!({ "expiresAt": now_ms() + USER_LIFETIME_MS }));
                 }
             });
-            let server = Server::connect(
-                transfer,
-                &TreePath::root(),
-                Login::of_temporary_user(&keys),
-                false,
-            )?;
-            source.push(&server)
+            let login = TransferLogin::TemporaryUser(json!({
+                "AssociationKey": keys["associationKey"], "AccessKey": keys["accessKey"],
+                "SecretKey": keys["secretKey"],
+            }));
+            source.push(session(cli, "/", login, transfer, false)?)
         });
         // If this fails, the next import deletes it.
         let _ = self.delete(user);
-        result
+        result.map(|summary| output_of(cli, summary))
     }
 
     /// Warns on standard error if programs of the association will receive an event for each file.
@@ -88,7 +90,9 @@ impl AdminClient {
         };
         let count = webhooks.iter().filter(is_active).count();
         if count > 0 {
-            eprintln!("{count} webhooks of the association can receive an event for each imported file");
+            tell(&format!(
+                "{count} webhooks of the association can receive an event for each imported file"
+            ));
         }
         Ok(())
     }

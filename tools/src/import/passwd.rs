@@ -126,8 +126,8 @@ pub fn read_proftpd(
     let selected = entries.filter(|entry| members.as_ref().is_none_or(|members| members.contain(entry)));
     let files = ServerFiles::read(Path::new("/etc"), conf)?;
     if files.proftpd.is_none() {
-        eprintln!(
-            "this machine has no proftpd.conf, so its restrictions are unknown; name it with --proftpd-conf"
+        crate::output::tell(
+            "this machine has no proftpd.conf, so its restrictions are unknown; name it with --proftpd-conf",
         );
     }
     let account = |entry: PasswdEntry<'_>| {
