@@ -12,7 +12,7 @@ use crate::file_ops::{create_directories, list};
 use crate::replica_file::ReplicaFile;
 use crate::system::fs;
 
-pub(crate) const GROUPS: &str = "groups";
+const GROUPS: &str = "groups";
 
 /// Directory and file of each replica that exists, by group.
 pub(crate) type Stored = BTreeMap<u64, (PathBuf, ReplicaFile)>;
@@ -21,6 +21,17 @@ pub(crate) type Stored = BTreeMap<u64, (PathBuf, ReplicaFile)>;
 pub(crate) fn shelves(options: &ReplicaOptions) -> Vec<PathBuf> {
     let disks = [&options.data].into_iter().chain(&options.more_data);
     disks.map(|disk| disk.join(GROUPS)).collect()
+}
+
+/// Returns the group and the directory of each replica of another node's group on some disks. Blocks.
+pub(crate) fn directories(data: &Path, more_data: &[PathBuf]) -> Vec<(u64, PathBuf)> {
+    let mut found = Vec::new();
+    for disk in [data].into_iter().chain(more_data.iter().map(PathBuf::as_path)) {
+        let shelf = disk.join(GROUPS);
+        let names = list(&shelf).unwrap_or_default().1.into_iter();
+        found.extend(names.filter_map(|name| Some((u64::from_str_radix(&name, 16).ok()?, shelf.join(name)))));
+    }
+    found
 }
 
 /// Reads the file of a replica; `None` if it is missing. Blocks.
@@ -42,22 +53,17 @@ pub(crate) fn find_all(options: &ReplicaOptions) -> Result<Stored, String> {
         Some((group.in_sync.get(&options.node) == Some(&file.id), group.version))
     };
     let mut stored = Stored::new();
-    for shelf in shelves(options) {
-        for name in list(&shelf).unwrap_or_default().1 {
-            let (directory, Ok(group)) = (shelf.join(&name), u64::from_str_radix(&name, 16)) else {
-                continue;
-            };
-            // A failed disk costs only its replicas.
-            let file = read(&directory).inspect_err(|error| tracing::error!("{error}"));
-            // A disk may return after its replica has moved to another one.
-            let is_better = |file: &ReplicaFile| {
-                stored
-                    .get(&group)
-                    .is_none_or(|(_, other)| rank(other) < rank(file))
-            };
-            if let Some(file) = file.unwrap_or_default().filter(is_better) {
-                stored.insert(group, (directory, file));
-            }
+    for (group, directory) in directories(&options.data, &options.more_data) {
+        // A failed disk costs only its replicas.
+        let file = read(&directory).inspect_err(|error| tracing::error!("{error}"));
+        // A disk may return after its replica has moved to another one.
+        let is_better = |file: &ReplicaFile| {
+            stored
+                .get(&group)
+                .is_none_or(|(_, other)| rank(other) < rank(file))
+        };
+        if let Some(file) = file.unwrap_or_default().filter(is_better) {
+            stored.insert(group, (directory, file));
         }
     }
     stored.remove(&options.node);
@@ -67,9 +73,7 @@ pub(crate) fn find_all(options: &ReplicaOptions) -> Result<Stored, String> {
 
 /// Returns the replicas of other nodes' groups in `DATA` that have completed a catch-up. Blocks.
 pub(crate) fn with_files(data: &Path) -> Vec<(u64, PathBuf)> {
-    let shelf = data.join(GROUPS);
-    let names = list(&shelf).unwrap_or_default().1.into_iter();
-    let replicas = names.filter_map(|name| Some((u64::from_str_radix(&name, 16).ok()?, shelf.join(name))));
+    let replicas = directories(data, &[]).into_iter();
     let has_state = |directory: &Path| fs::exists(&directory.join("state")).unwrap_or(true);
     replicas.filter(|(_, directory)| has_state(directory)).collect()
 }

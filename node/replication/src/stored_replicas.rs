@@ -5,8 +5,7 @@ use std::path::{Path, PathBuf};
 
 use filegrid_meta::node_api::StoredCopy;
 
-use crate::file_ops::list;
-use crate::placement::GROUPS;
+use crate::placement::directories;
 use crate::position::read_copy;
 use crate::replica_file::ReplicaFile;
 
@@ -38,18 +37,7 @@ impl fmt::Display for StoredReplica {
 /// Returns the replicas in a `DATA` and on the further disks of its node. Blocks, and changes nothing.
 #[must_use]
 pub fn stored_replicas(data: &Path, more_data: &[PathBuf], node: u64) -> Vec<StoredReplica> {
-    let mut directories = vec![data.to_owned()];
-    for disk in std::iter::once(data).chain(more_data.iter().map(PathBuf::as_path)) {
-        let shelf = disk.join(GROUPS);
-        directories.extend(
-            list(&shelf)
-                .unwrap_or_default()
-                .1
-                .iter()
-                .map(|name| shelf.join(name)),
-        );
-    }
-    let describe = |directory: &PathBuf| {
+    let describe = |directory: &Path| {
         let file = ReplicaFile::read(directory).ok()??;
         let group = file.group?;
         let was_in_sync = group.may_lead(node, file.id);
@@ -66,5 +54,7 @@ pub fn stored_replicas(data: &Path, more_data: &[PathBuf], node: u64) -> Vec<Sto
             copy: read_copy(directory).ok(),
         })
     };
-    directories.iter().filter_map(describe).collect()
+    let others = directories(data, more_data).into_iter();
+    let others = others.filter_map(|(_, directory)| describe(&directory));
+    describe(data).into_iter().chain(others).collect()
 }

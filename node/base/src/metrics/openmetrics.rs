@@ -17,11 +17,40 @@ use super::histogram::Collected;
 use super::totals::Totals;
 use super::{
     ALL, ClientProtocol, Counter, Counters, DeliveryOutcome, FlowHealth, GroupHealth, Health, LogHealth,
-    LoginOutcome, MirrorHealth, MirrorOutcome, UsageHealth, ViaCounters, total,
+    LoginOutcome, MirrorHealth, MirrorOutcome, ReplicaFault, UsageHealth, ViaCounters, total,
 };
 
 /// Content type of [`text`].
 pub const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+
+/// Faults with the name and the help text of the gauge that counts them.
+const FAULT_GAUGES: [(ReplicaFault, &str, &str); 5] = [
+    (
+        ReplicaFault::SettingsDiffer,
+        "replica_settings_differ",
+        "Replicas on this node whose primary has other settings or host keys",
+    ),
+    (
+        ReplicaFault::HasNewerChanges,
+        "replicas_newer",
+        "Replicas on this node that keep confirmed changes which their primary lacks",
+    ),
+    (
+        ReplicaFault::SickDisk,
+        "replica_disks_failing",
+        "Replicas on this node whose disk does not work, or has just made them give way",
+    ),
+    (
+        ReplicaFault::MissingFiles,
+        "replicas_missing_files",
+        "Groups that this node serves although it lacks some of their large files",
+    ),
+    (
+        ReplicaFault::OlderRegistry,
+        "registry_rolled_back",
+        "1 while removals wait because the registry has gone back in time",
+    ),
+];
 
 /// Returns all metrics of the node as text.
 ///
@@ -345,36 +374,9 @@ fn totals(to: &mut DescriptorEncoder<'_>) -> fmt::Result {
     counter(to, "replicas_removed", help, None, |all| &all.replicas_removed)?;
     let help = "Damaged blobs and differing rows that backups on this node have found";
     counter(to, "replica_conflicts", help, None, |all| &all.replica_conflicts)?;
-    let help = "Replicas on this node whose primary has other settings or host keys";
-    let count = super::ReplicaFault::SettingsDiffer.count();
-    gauge(to, "replica_settings_differ", help, None, count)?;
-    let help = "Replicas on this node that keep confirmed changes which their primary lacks";
-    let count = super::ReplicaFault::HasNewerChanges.count();
-    gauge(to, "replicas_newer", help, None, count)?;
-    let help = "Replicas on this node whose disk does not work, or has just made them give way";
-    gauge(
-        to,
-        "replica_disks_failing",
-        help,
-        None,
-        super::ReplicaFault::SickDisk.count(),
-    )?;
-    let help = "Groups that this node serves although it lacks some of their large files";
-    gauge(
-        to,
-        "replicas_missing_files",
-        help,
-        None,
-        super::ReplicaFault::MissingFiles.count(),
-    )?;
-    let help = "1 while removals wait because the registry has gone back in time";
-    gauge(
-        to,
-        "registry_rolled_back",
-        help,
-        None,
-        super::ReplicaFault::OlderRegistry.count(),
-    )?;
+    for (fault, name, help) in FAULT_GAUGES {
+        gauge(to, name, help, None, fault.count())?;
+    }
     let help = "Verifications of objects at storage targets that found a wrong size or checksum";
     counter(to, "objects_damaged", help, None, |all| &all.objects_damaged)?;
     let help = "Events that histories have dropped before their time, to stay within historyMaxBytes";
