@@ -63,7 +63,7 @@ impl CreatedObject<'_> {
     /// A shared folder hides the entry with its name from the creator, but not from the creator's jobs.
     #[must_use]
     pub fn missing_right(&self, registry: &Registry, scopes: &[Scope]) -> Option<String> {
-        let in_view = |view: &AccountView| self.paths.missing_right(&view.uncovered(|_| true), scopes);
+        let in_view = |view: &AccountView| self.paths.missing_right(view.for_jobs(), scopes);
         find_missing(
             registry,
             self.association,
@@ -80,7 +80,7 @@ impl CreatedObject<'_> {
         let account =
             account_of_creator(self.created_by).and_then(|id| registry.account(self.association, id));
         let view = account.and_then(|account| partial_view(account).ok()?);
-        view.is_none_or(|view| view.uncovered(|_| true).rights_below(path).has(right))
+        view.is_none_or(|view| view.for_jobs().rights_below(path).has(right))
     }
 }
 
@@ -91,7 +91,7 @@ impl Principal {
         is_inside(directory, self.root.as_str())
             && self.view.as_ref().is_none_or(|view| {
                 view.place_of(directory).is_some_and(|place| place.name.is_root())
-                    && view.uncovered(|_| true).rights_below(directory).has(Right::List)
+                    && view.for_jobs().rights_below(directory).has(Right::List)
             })
     }
 
@@ -135,7 +135,7 @@ impl Principal {
     pub fn require_rights_for(&self, object: &CreatedObject<'_>, scopes: &[Scope]) -> Result<(), Error> {
         refuse_missing(self.view.as_deref().and_then(|view| {
             if self.is_creator(object.created_by) {
-                object.paths.missing_right(&view.uncovered(|_| true), scopes)
+                object.paths.missing_right(view.for_jobs(), scopes)
             } else {
                 object.paths.missing_right(view, scopes)
             }

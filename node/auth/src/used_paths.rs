@@ -53,10 +53,10 @@ impl UsedPaths<'_> {
         is_empty: &dyn Fn(&TreePath) -> bool,
     ) -> Option<Right> {
         let kept = old.map(Self::in_tree).unwrap_or_default();
-        let (whole, with_empty) = (view.uncovered(|_| true), view.uncovered(is_empty));
+        let with_empty = view.uncovered(is_empty);
         self.in_tree().iter().find_map(|used| {
             let view = match view.place_of(used.0.as_str()) {
-                _ if kept.contains(used) => &whole,
+                _ if kept.contains(used) => view.for_jobs(),
                 Some(_) => &with_empty,
                 // The author means the shared folder with this name, which no job reaches.
                 None => view,

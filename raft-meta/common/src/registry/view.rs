@@ -5,6 +5,7 @@
 
 use std::borrow::Cow;
 use std::cmp::Reverse;
+use std::sync::OnceLock;
 
 use filegrid_tree::TreePath;
 
@@ -22,7 +23,7 @@ pub struct Place {
 }
 
 /// Root, folders and rights of an account.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub struct AccountView {
     root: Place,
     /// Folders, sorted by name.
@@ -33,7 +34,18 @@ pub struct AccountView {
     standing: Vec<(TreePath, TreePath)>,
     /// Folders without a path inside a shared folder, each at the covered path that it would restrict.
     displaced: Vec<Place>,
+    /// Result of [`AccountView::for_jobs`], from its first use on.
+    for_jobs: OnceLock<Box<Self>>,
 }
+
+impl PartialEq for AccountView {
+    fn eq(&self, other: &Self) -> bool {
+        // The borders contain all places, from which the other fields follow.
+        self.borders == other.borders && self.displaced == other.displaced
+    }
+}
+
+impl Eq for AccountView {}
 
 /// Returns the rest of a path after a directory: empty, or with a slash in front.
 pub(super) fn below<'p>(path: &'p str, directory: &str) -> Option<&'p str> {
@@ -66,6 +78,7 @@ impl AccountView {
             folders: Vec::new(),
             standing: Vec::new(),
             displaced: Vec::new(),
+            for_jobs: OnceLock::new(),
         }
     }
 
@@ -228,6 +241,15 @@ impl AccountView {
             .map(|(path, _)| path)
     }
 
+    /// Returns the view of the account's jobs, in which all entries are [uncovered](Self::uncovered).
+    #[must_use]
+    pub fn for_jobs(&self) -> &Self {
+        if self.covered_paths().next().is_none() {
+            return self;
+        }
+        self.for_jobs.get_or_init(|| Box::new(self.uncovered(|_| true)))
+    }
+
     /// Returns the view in which the chosen covered entries have the rights of their directory.
     ///
     /// A folder without a path still restricts its name in such an entry. The result serves only to compare rights:
@@ -235,6 +257,7 @@ impl AccountView {
     #[must_use]
     pub fn uncovered(&self, is_chosen: impl Fn(&TreePath) -> bool) -> Self {
         let mut view = self.clone();
+        view.for_jobs.take();
         view.borders
             .retain(|(path, place)| place.is_some() || !is_chosen(path));
         for folder in &self.displaced {
@@ -314,7 +337,7 @@ impl AccountView {
             let (path, right) = own.excess_of(other).first().copied()?;
             Some((other.name_of(path).unwrap_or_default(), right))
         };
-        first(self, other).or_else(|| first(&self.uncovered(|_| true), &other.uncovered(|_| true)))
+        first(self, other).or_else(|| first(self.for_jobs(), other.for_jobs()))
     }
 }
 
