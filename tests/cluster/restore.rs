@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use filegrid_harness::ftp::{self, Ftp};
-use filegrid_harness::{Server, poll, poll_eq, random_bytes};
+use filegrid_harness::limits::set_limits;
+use filegrid_harness::{Server, blobs, poll, poll_eq, random_bytes, tus};
 use filegrid_meta::backup;
 use filegrid_tree::AssociationId;
 use serde_json::{Value, json};
@@ -184,6 +185,107 @@ fn an_association_that_was_made_behind_the_backup_comes_back_with_its_files() {
     poll(|| member.store().producer(after.node, after.log).unwrap().applied >= after.sequence);
     let checked = member.wait(operator.fsck(&[], PATIENCE));
     assert_eq!(checked.json["alike"], true, "{}", checked.text);
+}
+
+/// Backs the member up, makes changes, and restores it.
+fn roll_back(member: &mut Member, server: &mut Server, change: impl FnOnce(&Server)) {
+    server.allow_log("metadata cluster");
+    server.expect_log("the registry has gone back in time");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("backup");
+    member.wait(member.operator().backup(&file));
+    change(server);
+    member.stop();
+    member.delete_data();
+    member.restore(&file);
+    member.start();
+    poll_eq!(server.metric("filegrid_registry_rolled_back"), 1.0);
+}
+
+/// Restarts a node whose association has no bin, and waits until it has looked for expired data.
+fn run_expiry(server: &mut Server) {
+    // All kinds of expiry run a second after a start. Their thread collects garbage four times a second.
+    server.stop_and_restart();
+    for _ in 0..9 {
+        let count = blobs(server.data()).len();
+        server.put("/garbage", &[0; 200_000]);
+        server.put("/garbage", b"");
+        poll(|| blobs(server.data()).len() <= count);
+    }
+}
+
+fn confirm_registry(server: &Server) {
+    let confirmed = server.ask_admin(
+        server.operator_token(),
+        "POST",
+        "/admin/registry/confirm",
+        &Value::Null,
+    );
+    assert_eq!(confirmed.status, 200, "{}", confirmed.text());
+}
+
+fn shows(server: &Server, route: &str, text: &str) -> bool {
+    let shown = server.request(&server.token, "GET", route, &[], b"");
+    assert_eq!(shown.status, 200, "{}", shown.text());
+    shown.text().contains(text)
+}
+
+#[test]
+#[ignore = "slow"]
+fn bins_and_histories_outlast_restored_limits_until_the_confirmation() {
+    let mut member = Member::started();
+    let mut server = member.node(&[]);
+    set_limits(&server, None, &json!({"binDays": 0, "historyDays": 0}));
+    roll_back(&mut member, &mut server, |server| {
+        set_limits(server, None, &json!({"binDays": 7, "historyDays": 90}));
+        server.put("/contract", b"1");
+        server.call("/api/delete", json!({"Filelist": ["/contract"]}));
+    });
+    let kept = |server: &mut Server| {
+        set_limits(server, None, &json!({"historyDays": 0}));
+        run_expiry(server);
+        // The limit also hides the events that are still stored.
+        set_limits(server, None, &json!({"historyDays": 90}));
+        ["/bin", "/history?types=file.deleted"].map(|route| shows(server, route, "/contract"))
+    };
+    assert_eq!(kept(&mut server), [true; 2]);
+    confirm_registry(&server);
+    poll_eq!(kept(&mut server), [false; 2]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn unfinished_uploads_and_mirrored_objects_stay_until_the_confirmation() {
+    let (mut member, objects) = (Member::started(), tempfile::tempdir().unwrap());
+    let mut server = member.node(&[("target_directories", objects.path().to_str().unwrap())]);
+    set_limits(&server, None, &json!({"binDays": 0}));
+    server.put("/mirrored/a", b"1");
+    let target = json!({"name": "disk", "kind": "directory", "path": objects.path()});
+    let target = server.ask_admin(server.operator_token(), "POST", "/admin/targets", &target);
+    let mirror = json!({"path": "/mirrored", "target": target.json()["id"]});
+    let mirror = server.json(&server.token, "/mirrors", &mirror).json();
+    let object = objects.path().join(server.association()).join("a");
+    poll(|| object.exists());
+    // The backup lacks only the user who begins the upload.
+    roll_back(&mut member, &mut server, |server| {
+        let token = user(server, server.association().parse().unwrap());
+        let name = tus::pair("filename", "large");
+        let fields = [
+            tus::VERSION,
+            ("Upload-Length", "900000"),
+            ("Upload-Metadata", &name),
+        ];
+        let url = tus::url_of(&server.request(&token, "POST", tus::ROUTE, &fields, b""));
+        assert_eq!(tus::append(server, &url, 0, &[1; 300_000]).status, 204);
+    });
+    run_expiry(&mut server);
+    server.call("/api/delete", json!({"Filelist": ["/mirrored/a"]}));
+    let missing = format!("/mirrors/{}/missing", mirror["id"].as_str().unwrap());
+    poll(|| shows(&server, &missing, "gone back in time"));
+    let kept = || (blobs(server.data()).len(), object.exists());
+    assert_eq!(kept(), (1, true));
+    confirm_registry(&server);
+    poll_eq!(kept(), (0, false));
 }
 
 impl Member {

@@ -108,9 +108,9 @@ fn a_returning_replica_removes_outdated_files_to_make_room() {
 }
 
 #[test]
-#[ignore = "needs curl, loop, mkfs.ext4, netns"]
-fn a_member_reports_its_full_disk() {
-    let (_volumes, mut site, _) = pair_on_volumes();
+#[ignore = "needs curl, fsfreeze, loop, mkfs.ext4, netns"]
+fn a_member_reports_its_full_or_stalled_disk() {
+    let (_volumes, mut site, token) = pair_on_volumes();
     let (second, data) = (&mut site.machines[1], "data-meta");
     second.stop(Program::Member);
     let (data, old) = (second.home.join(data), second.home.join("old"));
@@ -132,5 +132,11 @@ fn a_member_reports_its_full_disk() {
         String::from_utf8_lossy(&status()).contains("the disk of member 2 at 10.0.0.2:8090 is nearly full")
     });
     volume.clear();
+    poll(|| !String::from_utf8_lossy(&status()).contains("FilegridMemberDisk"));
+
+    let frozen = Frozen::at(data);
+    put(&site, 1, &token, "frozen");
+    poll(|| String::from_utf8_lossy(&status()).contains("member 2 at 10.0.0.2:8090 completes no write"));
+    drop(frozen);
     poll(|| !String::from_utf8_lossy(&status()).contains("FilegridMemberDisk"));
 }

@@ -70,6 +70,9 @@ fn checksum_of(registry: &Registry, key: AssociationId) -> u32 {
     state
         .accounts()
         .for_each(|account| add(serde_json::to_vec(&account.username)));
+    state
+        .users()
+        .for_each(|user| add(serde_json::to_vec(&user.access_key)));
     sum.finalize()
 }
 
