@@ -377,7 +377,9 @@ groups:
           runbook_url: file:///usr/share/doc/filegrid/docs/api/flows.md#failures
 
       - alert: FilegridCertificateExpires
-        expr: filegrid_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        expr: >-
+          filegrid_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+          unless filegrid_certificate_warning_timestamp_seconds > time()
         for: 1h
         labels:
           severity: warning

@@ -51,6 +51,8 @@ tests:
       - {series: 'filegrid_jobs_stopped{instance="a"}', values: 0x1500}
       - {series: 'filegrid_jobs_stuck{instance="a"}', values: 0x1500}
       - {series: 'filegrid_certificate_expiry_timestamp_seconds{instance="a",file="c"}', values: 5e6x1500}
+      - {series: 'filegrid_certificate_expiry_timestamp_seconds{instance="a",file="short"}', values: 4e5x1500}
+      - {series: 'filegrid_certificate_warning_timestamp_seconds{instance="a",file="short"}', values: 3e5x1500}
     promql_expr_test:
       - expr: ALERTS
         eval_time: 25h

@@ -5,6 +5,7 @@ use std::net::TcpStream;
 use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{self, TryRecvError};
+use std::time::{Duration, UNIX_EPOCH};
 
 use filegrid_harness::process::{assert_success, run};
 use filegrid_harness::signal::{self, Signal};
@@ -189,4 +190,46 @@ fn certificates_are_swapped_under_load() {
         drop(running);
         assert_eq!(kept.join().unwrap(), old);
     });
+}
+
+#[test]
+fn a_certificate_raises_an_alarm_only_near_the_end_of_its_lifetime() {
+    let (directory, key) = (tempfile::tempdir().unwrap(), rcgen::KeyPair::generate().unwrap());
+    let (now, day) = (
+        UNIX_EPOCH + UNIX_EPOCH.elapsed().unwrap(),
+        Duration::from_secs(86_400),
+    );
+    let cases = [(4, 2, false), (5, 1, true), (350, 15, false), (352, 13, true)];
+    let files = cases.map(|(age_days, left_days, _)| {
+        let mut parameters = rcgen::CertificateParams::new(["localhost".to_owned()]).unwrap();
+        parameters.not_before = (now - day * age_days).into();
+        parameters.not_after = (now + day * left_days).into();
+        let file = directory.path().join(format!("{left_days}.pem"));
+        std::fs::write(
+            &file,
+            key.serialize_pem() + &parameters.self_signed(&key).unwrap().pem(),
+        )
+        .unwrap();
+        file.display().to_string()
+    });
+    let list = files.join(",");
+    let server = filegrid_harness::Server::start_with(&[("tls_certificates", &list), ("tls_keys", &list)]);
+    let status = server.ask_admin(
+        server.operator_token(),
+        "GET",
+        "/admin/status",
+        &serde_json::Value::Null,
+    );
+    let alarms = status.json()["items"][0]["alarms"].to_string();
+    for (file, (.., is_ending)) in files.iter().zip(cases) {
+        assert_eq!(alarms.contains(file), is_ending, "{file}: {alarms}");
+        let warning_s = server.metric(&format!(
+            "filegrid_certificate_warning_timestamp_seconds{{file=\"{file}\"}}"
+        ));
+        assert_eq!(
+            UNIX_EPOCH + Duration::from_secs_f64(warning_s) < now,
+            is_ending,
+            "{file}"
+        );
+    }
 }

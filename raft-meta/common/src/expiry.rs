@@ -11,8 +11,22 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Unit;
 use rustls::pki_types::CertificateDer;
 
-/// Unix time at which the earliest certificate of each file expires.
-static KNOWN: Mutex<BTreeMap<PathBuf, i64>> = Mutex::new(BTreeMap::new());
+/// Time before its expiry from which a certificate raises an alarm: enough to order a new one.
+const WARNING_MAX_S: i64 = 14 * 86_400;
+/// Largest part of its lifetime in which a certificate raises an alarm. ACME renews it earlier.
+const WARNING_MAX_PART: i64 = 4;
+
+/// Expiry of each file.
+static KNOWN: Mutex<BTreeMap<PathBuf, CertificateExpiry>> = Mutex::new(BTreeMap::new());
+
+/// End of a list of certificates.
+#[derive(Debug, Clone, Copy)]
+pub struct CertificateExpiry {
+    /// Unix time at which the first certificate expires.
+    pub expires_s: i64,
+    /// Unix time from which a certificate raises an alarm.
+    pub warning_s: i64,
+}
 
 /// Records the certificates of a file for the metrics, and replaces those read from it earlier.
 ///
@@ -21,47 +35,54 @@ pub(crate) fn note(file: &Path, certificates: &[CertificateDer<'_>]) {
     if let Some(first) = earliest(certificates) {
         let mut known = KNOWN.lock();
         known.insert(file.to_owned(), first);
-        if first < crate::clock::now_ms() / 1000 {
+        if first.expires_s < crate::clock::now_ms() / 1000 {
             tracing::warn!(file = %file.display(), "a certificate has expired, so peers may refuse it; renew it");
         }
     }
 }
 
-/// Returns the Unix time at which the first of these certificates expires.
+/// Returns the earliest times of these certificates.
 #[must_use]
-pub fn earliest(certificates: &[CertificateDer<'_>]) -> Option<i64> {
+pub fn earliest(certificates: &[CertificateDer<'_>]) -> Option<CertificateExpiry> {
     let expiry = |certificate: &CertificateDer<'_>| {
         let (_, read) = x509_parser::parse_x509_certificate(certificate).ok()?;
-        Some(read.validity().not_after.timestamp())
+        let expires_s = read.validity().not_after.timestamp();
+        let lifetime_s = expires_s - read.validity().not_before.timestamp();
+        let warning_s = expires_s - (lifetime_s / WARNING_MAX_PART).clamp(0, WARNING_MAX_S);
+        Some(CertificateExpiry { expires_s, warning_s })
     };
-    certificates.iter().filter_map(expiry).min()
+    let all = certificates.iter().filter_map(expiry);
+    all.reduce(|first, second| CertificateExpiry {
+        expires_s: first.expires_s.min(second.expires_s),
+        warning_s: first.warning_s.min(second.warning_s),
+    })
 }
 
-/// Returns each file with the Unix time at which its earliest certificate expires.
+/// Returns each file with its expiry.
 #[must_use]
-pub fn all() -> BTreeMap<PathBuf, i64> {
+pub fn all() -> BTreeMap<PathBuf, CertificateExpiry> {
     KNOWN.lock().clone()
 }
 
-/// Encodes a gauge with the expiry of each file.
+/// Encodes gauges with the expiry of each file.
 ///
 /// # Errors
 ///
 /// Errors of the encoder.
 pub fn encode(to: &mut DescriptorEncoder<'_>) -> fmt::Result {
-    let help = "Unix time at which the earliest certificate of a file expires";
-    let mut metric = to.encode_descriptor(
-        "certificate_expiry_timestamp",
-        help,
-        Some(&Unit::Seconds),
-        MetricType::Gauge,
-    )?;
     let known = KNOWN.lock();
-    for (file, expires_at) in &*known {
-        let file = file.to_string_lossy();
-        ConstGauge::new(*expires_at).encode(metric.encode_family(&[("file", &*file)])?)?;
-    }
-    Ok(())
+    let mut gauge = |name, help, time_of: fn(&CertificateExpiry) -> i64| {
+        let mut metric = to.encode_descriptor(name, help, Some(&Unit::Seconds), MetricType::Gauge)?;
+        for (file, expiry) in &*known {
+            let file = file.to_string_lossy();
+            ConstGauge::new(time_of(expiry)).encode(metric.encode_family(&[("file", &*file)])?)?;
+        }
+        Ok(())
+    };
+    let help = "Unix time at which the earliest certificate of a file expires";
+    gauge("certificate_expiry_timestamp", help, |expiry| expiry.expires_s)?;
+    let help = "Unix time from which a certificate of a file is about to expire";
+    gauge("certificate_warning_timestamp", help, |expiry| expiry.warning_s)
 }
 
 #[cfg(test)]
@@ -78,6 +99,6 @@ mod tests {
         };
         let file = Path::new("/some/chain.pem");
         note(file, &[certificate(2040), certificate(2030)]);
-        assert_eq!(KNOWN.lock().get(file), Some(&1_893_456_000));
+        assert_eq!(all()[file].expires_s, 1_893_456_000);
     }
 }

@@ -445,19 +445,17 @@ fn lasts(samples: &VecDeque<Sample>, now: &Sample, holds: impl Fn(&Sample, &Samp
 }
 
 fn certificates() -> impl Iterator<Item = CertificateReport> {
-    expiry::all().into_iter().map(|(file, at_s)| CertificateReport {
+    expiry::all().into_iter().map(|(file, expiry)| CertificateReport {
         name: file.display().to_string(),
-        expires_at: at_s.saturating_mul(1000),
+        expires_at: expiry.expires_s.saturating_mul(1000),
     })
 }
 
 fn alarms_of_certificates() -> impl Iterator<Item = Alarm> {
-    let ending = certificates().filter(|certificate| certificate.expires_at < clock::now_ms() + 14 * DAY_MS);
-    ending.map(|certificate| {
-        let text = format!(
-            "the certificate {} expires within 14 days, or has expired",
-            certificate.name
-        );
+    let files = expiry::all().into_iter();
+    let ending = files.filter(|(_, expiry)| expiry.warning_s <= clock::now_ms() / 1000);
+    ending.map(|(file, _)| {
+        let text = format!("the certificate {} expires soon, or has expired", file.display());
         Alarm::warning("FilegridCertificateExpires", text)
     })
 }

@@ -46,7 +46,7 @@ impl CertificateFiles {
         if !ServerName::try_from(name).is_ok_and(|name| is_for(&certified, &name)) {
             problems.push(format!("the certificate in {chain} is not for {name}"));
         }
-        let expires_at = expiry::earliest(&certified.cert);
+        let expires_at = expiry::earliest(&certified.cert).map(|expiry| expiry.expires_s);
         if expires_at.is_some_and(|time_s| time_s < clock::now_ms() / 1000) {
             problems.push(format!("the certificate in {chain} has expired"));
         }
