@@ -345,3 +345,39 @@ fn people_of_the_console_get_the_role_of_their_group_until_the_provider_changes(
     );
     expect(401, create(&operator));
 }
+
+#[test]
+fn the_logout_returns_the_id_token_to_its_provider() {
+    let (server, provider) = with_provider();
+    let route = format!("/apiaccess/oidc/{provider}/logout");
+    let log_in = |filler_bytes| {
+        let claims =
+            json!({"sub": "1", "preferred_username": "anna", "groups": ["staff", "x".repeat(filler_bytes)]});
+        let fields = BegunLogin::at(&server, "http", &provider)
+            .finish(&server, &claims)
+            .fields;
+        // Proxies refuse longer heads.
+        let head_bytes: usize = fields
+            .iter()
+            .map(|(name, value)| name.len() + value.len() + 4)
+            .sum();
+        assert!(head_bytes < 4000, "{head_bytes}");
+        let (_, cookie) = fields.iter().find(|(_, value)| value.contains(&route)).unwrap();
+        cookie.split(';').next().unwrap().to_owned()
+    };
+    let has_hint = |cookie: &str| {
+        let logout = server.request("", "GET", &route, &[("Cookie", cookie)], b"");
+        assert_eq!(cookie_of(&logout), "filegrid_oidc_logout=");
+        logout.field("location").unwrap().contains("&id_token_hint=eyJ")
+    };
+    let cookie = log_in(1140);
+    assert!(has_hint(&cookie));
+    assert!(!has_hint(&format!("{cookie}x")));
+    assert!(!has_hint(&log_in(3000)));
+    let other = json!({"clientId": "other", "clientSecret": CLIENT_SECRET});
+    expect(
+        200,
+        server.ask(&server.token, "PATCH", &format!("/providers/{provider}"), &other),
+    );
+    assert!(!has_hint(&cookie));
+}

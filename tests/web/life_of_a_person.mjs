@@ -182,4 +182,9 @@ await withBrowser(async (browser) => {
   assert.deepEqual(await names(next), ["sales"]);
   const { status, headers } = await fetch(`${other}/apiaccess/oidc/${provider.id}/logout`, { redirect: "manual" });
   assert(status === 303 && headers.get("location").startsWith(`${issuer}/session/end?client_id=`));
+  // The browser has kept the ID token, which any node passes on and the provider accepts.
+  const { name, value } = (await next.context().cookies()).find(({ path }) => path.endsWith("/logout"));
+  const withCookie = { headers: { Cookie: `${name}=${value}` } };
+  const logout = await fetch(`${other}/apiaccess/oidc/${provider.id}/logout`, withCookie);
+  assert(logout.ok && logout.url.includes("&id_token_hint="), `${logout.status} ${logout.url}`);
 }).finally(() => rmSync(directory, { recursive: true }));

@@ -101,3 +101,8 @@ pub(crate) const NAMESAKES_MAX_COUNT: u32 = 100;
 pub(crate) const TRAFFIC_ROWS_MAX_COUNT: usize = 100_000;
 /// Time for which the address of the first start can create an administrator.
 pub(crate) const SETUP_LIFETIME_MS: i64 = 24 * 3_600_000;
+
+/// Time for which a browser keeps its ID token for the logout. It must outlast the renewed session.
+pub(crate) const LOGOUT_COOKIE_S: u64 = 30 * 86_400;
+/// Longest ID token in a cookie. By default, nginx refuses a response whose head exceeds 4 KiB.
+pub(crate) const ID_TOKEN_MAX_BYTES: usize = 1900;

@@ -116,7 +116,7 @@ impl ProviderClient {
         Ok((format!("{endpoint}{separator}{query}{again}"), login))
     }
 
-    /// Exchanges the code with which the browser has returned, and returns the person.
+    /// Exchanges the code with which the browser has returned, and returns the person and the ID token.
     ///
     /// # Errors
     ///
@@ -126,7 +126,7 @@ impl ProviderClient {
         provider: &Arc<ProviderConnection>,
         login: PendingLogin,
         code: String,
-    ) -> Result<Person, Error> {
+    ) -> Result<(Person, String), Error> {
         let own = Arc::clone(provider);
         let work = |session: Arc<ProviderSession>| async move { own.finish(&session, &login, &code).await };
         self.run(&provider.resource, work).await
@@ -134,10 +134,16 @@ impl ProviderClient {
 
     /// Returns the URL that ends the browser's session at the provider (RP-Initiated Logout 1.0).
     ///
+    /// Some providers, such as Okta, require the ID token of the login.
+    ///
     /// # Errors
     ///
     /// [`Error::NotFound`] if the provider names none, or [`Error::Unavailable`] if it cannot be used.
-    pub async fn logout_url(&self, provider: &ProviderConnection) -> Result<String, Error> {
+    pub async fn logout_url(
+        &self,
+        provider: &ProviderConnection,
+        id_token: Option<&str>,
+    ) -> Result<String, Error> {
         let issuer = provider.settings.issuer.clone();
         let discover = |session: Arc<ProviderSession>| async move { session.discovery(&issuer).await };
         let discovery = self.run(&provider.resource, discover).await?;
@@ -148,10 +154,9 @@ impl ProviderClient {
         let missing = || Error::NotFound("the provider offers no logout; log out on its own page".to_owned());
         let endpoint = endpoint.ok_or_else(missing)?;
         let separator = if endpoint.contains('?') { '&' } else { '?' };
-        Ok(format!(
-            "{endpoint}{separator}{}",
-            form_of(&[("client_id", &provider.settings.client_id)])
-        ))
+        let mut query = vec![("client_id", provider.settings.client_id.as_str())];
+        query.extend(id_token.map(|token| ("id_token_hint", token)));
+        Ok(format!("{endpoint}{separator}{}", form_of(&query)))
     }
 
     /// Tries all of a login that needs no person, and stops at the first stage that fails.
@@ -177,7 +182,7 @@ impl ProviderConnection {
         session: &ProviderSession,
         login: &PendingLogin,
         code: &str,
-    ) -> Result<Person, Error> {
+    ) -> Result<(Person, String), Error> {
         let settings = &self.settings;
         let discovery = session.discovery(&settings.issuer).await?;
         let tokens = self
@@ -214,7 +219,7 @@ impl ProviderConnection {
             // Some providers never send `auth_time`. Their people could otherwise add no key.
             person.authenticated_s.get_or_insert(clock::now_s());
         }
-        Ok(person)
+        Ok((person, tokens.id_token))
     }
 
     async fn exchange(

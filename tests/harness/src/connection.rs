@@ -226,7 +226,8 @@ fn parse_request_line(bytes: &[u8]) -> Option<(String, String)> {
 pub struct Response {
     /// Status code.
     pub status: u16,
-    fields: Vec<(String, String)>,
+    /// Header fields, with names in lower case.
+    pub fields: Vec<(String, String)>,
     /// Body without its transfer coding.
     pub body: Vec<u8>,
 }

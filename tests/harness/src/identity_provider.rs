@@ -132,7 +132,7 @@ fn serve(mut stream: &TcpStream) -> Option<()> {
         "/token" => json!({"id_token": parameter(&form, "code")}),
         _ => json!({
             "issuer": *ISSUER, "authorization_endpoint": at("login"), "token_endpoint": at("token"),
-            "jwks_uri": at("keys"), "token_endpoint_auth_methods_supported": null,
+            "jwks_uri": at("keys"), "end_session_endpoint": at("logout"), "token_endpoint_auth_methods_supported": null,
         }),
     }
     .to_string();

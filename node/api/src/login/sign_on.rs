@@ -23,6 +23,7 @@ use uuid::Uuid;
 use super::people::People;
 use super::session::{cookie_value, set_session};
 use crate::admin::Admin;
+use crate::limits::{ID_TOKEN_MAX_BYTES, LOGOUT_COOKIE_S};
 use crate::request::query;
 use crate::resources::{connection_to, settings_of};
 use crate::response::{empty, to_json};
@@ -30,6 +31,8 @@ use crate::{Api, internal};
 
 /// Cookie with the [`PendingLogin`].
 const COOKIE: &str = "filegrid_oidc";
+/// Cookie with the ID token of the last login, which only the logout receives.
+const LOGOUT_COOKIE: &str = "filegrid_oidc_logout";
 /// Characters of a provider's refusal that the page shows.
 const REASON_MAX_COUNT: usize = 200;
 
@@ -67,19 +70,26 @@ impl Api {
 
     /// Sends a browser to the provider's logout, whose session would otherwise log the person in again.
     pub(crate) async fn sign_off(&self, exchange: &mut Exchange) -> Result<(), Error> {
-        let url = async {
-            self.engines
-                .providers
-                .logout_url(&*self.provider(exchange)?)
-                .await
-        }
-        .await;
+        let url = self.logout_url(exchange).await;
         redirect(exchange, url).await
+    }
+
+    async fn logout_url(&self, exchange: &mut Exchange) -> Result<String, Error> {
+        let provider = self.provider(exchange)?;
+        let id_token = unseal_cookie(exchange, LOGOUT_COOKIE, &self.secrets, &logout_context(&provider));
+        let id_token = id_token.and_then(|token| String::from_utf8(token).ok());
+        let url = self
+            .engines
+            .providers
+            .logout_url(&provider, id_token.as_deref())
+            .await?;
+        exchange.set_cookie(logout_cookie(&provider, None));
+        Ok(url)
     }
 
     async fn sign_on(&self, exchange: &mut Exchange) -> Result<(), Error> {
         let provider = self.provider(exchange)?;
-        let person = finish(&self.engines.providers, &self.secrets, &provider, exchange).await?;
+        let (person, id_token) = finish(&self.engines.providers, &self.secrets, &provider, exchange).await?;
         // The rules may have changed while the provider was asked.
         if self.provider(exchange)?.resource.revision != provider.resource.revision {
             return Err(Error::Conflict(
@@ -113,6 +123,11 @@ impl Api {
             exchange,
             &self.login.provider_token(&account?, person.authenticated_s)?,
         );
+        let sealed = self
+            .secrets
+            .seal(&logout_context(&provider), id_token.as_bytes())?;
+        let kept = (id_token.len() <= ID_TOKEN_MAX_BYTES).then_some(sealed.as_str());
+        exchange.set_cookie(logout_cookie(&provider, kept));
         Ok(())
     }
 
@@ -157,7 +172,7 @@ impl Admin {
 
     async fn sign_on(&self, exchange: &mut Exchange) -> Result<String, Error> {
         let (provider, secrets) = (self.provider(exchange)?, self.registrar.secrets());
-        let person = finish(&self.engines.providers, secrets, &provider, exchange).await?;
+        let (person, _) = finish(&self.engines.providers, secrets, &provider, exchange).await?;
         // No named operator has a colon.
         let name = format!("sso:{}", person.name);
         exchange.log().caller = Caller::Named {
@@ -231,6 +246,39 @@ fn cookie_context(provider: &ProviderConnection) -> String {
     format!("sign-on/{}", provider.resource.id)
 }
 
+/// Binds an ID token to its issuer and client, which a change of the provider may replace.
+fn logout_context(provider: &ProviderConnection) -> String {
+    format!(
+        "sign-off/{} {}",
+        provider.settings.issuer, provider.settings.client_id
+    )
+}
+
+/// Returns the cookie that stores a sealed ID token, or removes the stored one.
+fn logout_cookie(provider: &ProviderConnection, sealed: Option<&str>) -> String {
+    let (value, lifetime_s) = sealed.map_or(("", 0), |value| (value, LOGOUT_COOKIE_S));
+    let (path, secure) = (
+        format!("/apiaccess/oidc/{}/logout", provider.resource.id),
+        secure_attribute(provider),
+    );
+    // With the token, a provider logs out without asking. `Strict` keeps other sites from causing that.
+    format!("{LOGOUT_COOKIE}={value}; Path={path}; Max-Age={lifetime_s}; HttpOnly; SameSite=Strict{secure}")
+}
+
+fn secure_attribute(provider: &ProviderConnection) -> &'static str {
+    if provider.redirect_uri.starts_with("https:") {
+        "; Secure"
+    } else {
+        ""
+    }
+}
+
+/// Returns the content of a sealed cookie; `None` if it is missing or cannot be decrypted.
+fn unseal_cookie(exchange: &Exchange, name: &str, secrets: &SecretBox, context: &str) -> Option<Vec<u8>> {
+    let sealed = std::str::from_utf8(cookie_value(exchange.head(), name)?).ok()?;
+    secrets.unseal(context, sealed).ok()
+}
+
 /// Notes a person whose name is not known yet. The list of failures omits requests without any caller.
 fn note_caller(exchange: &mut Exchange, provider: &ProviderConnection) {
     let association = Some(provider.resource.association).filter(|key| !key.is_nil());
@@ -260,11 +308,7 @@ async fn prepare(
     let is_fresh = query::last(exchange.head(), "fresh")?.is_some_and(|value| value == "true");
     let (url, login) = client.begin(provider, is_fresh).await?;
     let value = secrets.seal(&cookie_context(provider), &to_json(&login)?)?;
-    let secure = if provider.redirect_uri.starts_with("https:") {
-        "; Secure"
-    } else {
-        ""
-    };
+    let secure = secure_attribute(provider);
     let route = if provider.resource.association.is_nil() {
         "admin"
     } else {
@@ -278,18 +322,16 @@ async fn prepare(
     Ok(url)
 }
 
-/// Returns the person with whom a browser returns from the provider.
+/// Returns the person with whom a browser returns from the provider, and the ID token.
 async fn finish(
     client: &ProviderClient,
     secrets: &SecretBox,
     provider: &Arc<ProviderConnection>,
     exchange: &mut Exchange,
-) -> Result<Person, Error> {
+) -> Result<(Person, String), Error> {
     note_caller(exchange, provider);
     let parameter = |name| query::last(exchange.head(), name);
-    let sealed = cookie_value(exchange.head(), COOKIE).and_then(|value| std::str::from_utf8(value).ok());
-    let json = sealed.and_then(|sealed| secrets.unseal(&cookie_context(provider), sealed).ok());
-    let login = json
+    let login = unseal_cookie(exchange, COOKIE, secrets, &cookie_context(provider))
         .map(|json| serde_json::from_slice::<PendingLogin>(&json))
         .transpose();
     let state = parameter("state")?.unwrap_or_default();

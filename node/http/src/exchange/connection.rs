@@ -488,7 +488,7 @@ fn exchange(
         client,
         is_encrypted,
         protocol: None,
-        cookie: None,
+        cookies: Vec::new(),
         memory: None,
         files: None,
         origin,

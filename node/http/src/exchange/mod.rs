@@ -93,8 +93,8 @@ pub struct Exchange {
     is_encrypted: bool,
     /// Protocol on top of HTTP.
     protocol: Option<ClientProtocol>,
-    /// Cookie that the response sets.
-    cookie: Option<String>,
+    /// Cookies that the response sets.
+    cookies: Vec<String>,
     /// Memory reserved for the request body.
     memory: Option<Memory>,
     /// Files of the request, once it has entered the gate.
@@ -157,9 +157,11 @@ impl Exchange {
         self.is_encrypted || self.client.ip().to_canonical().is_loopback()
     }
 
-    /// Sets a cookie with the response, whatever that will be. The last call wins.
+    /// Sets a cookie with the response, whatever that will be. The last call for a name wins.
     pub fn set_cookie(&mut self, cookie: String) {
-        self.cookie = Some(cookie);
+        let name = cookie.split('=').next();
+        self.cookies.retain(|other| other.split('=').next() != name);
+        self.cookies.push(cookie);
     }
 
     /// Returns the access-log entry of the request, for handlers to complete.
@@ -363,10 +365,8 @@ impl Exchange {
                 "cannot begin a response: one has already begun".into(),
             ));
         }
-        let head = match self.cookie.take() {
-            Some(cookie) => head.field("Set-Cookie", &cookie),
-            None => head,
-        };
+        let cookies = self.cookies.drain(..);
+        let head = cookies.fold(head, |head, cookie| head.field("Set-Cookie", &cookie));
         self.status = Some(head.status());
         self.settle_unread_body();
         self.connection.watch.enter(Phase::Reply);
