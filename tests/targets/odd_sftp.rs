@@ -211,3 +211,16 @@ fn a_refused_password_is_sent_once_for_all_jobs_of_a_target() {
     assert_eq!(server.count("password"), 3);
     assert_eq!(get(&node, &flow)["enabled"], false);
 }
+
+#[test]
+#[ignore = "needs python3, python:paramiko"]
+fn a_server_may_require_compression() {
+    let content = [random_bytes(100_000, 1), vec![0; 100_000]].concat();
+    for oddity in ["zlib", "zlib@openssh.com"] {
+        let server = OddServer::start(oddity, &content);
+        run_clients(async {
+            let partner = open(&server.target, &json!({}));
+            assert!(read(&*partner, "a").await.unwrap() == content, "{oddity}");
+        });
+    }
+}

@@ -169,6 +169,8 @@ def main() -> None:
         connection = listener.accept()[0]
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         transport = paramiko.Transport(connection)
+        if ODDITY.startswith("zlib"):
+            transport.get_security_options().compression = [ODDITY]
         transport.add_server_key(rsa_key)
         transport.add_server_key(host_key)
         transport.set_subsystem_handler("sftp", paramiko.SFTPServer, Files)

@@ -1,6 +1,8 @@
 //! Real servers that allow only some requests or algorithms.
 
 use std::fs;
+use std::io::{self, Write as _};
+use std::net::{Shutdown, TcpListener, TcpStream};
 use std::process::Command;
 
 use filegrid_harness::partner::{PartnerKind, PartnerServer};
@@ -126,5 +128,61 @@ fn a_pinned_rsa_key_works_like_its_fingerprint() {
             outcome(&open(&server.target, &json!({})).connect().await),
             "login"
         );
+    });
+}
+
+#[test]
+#[ignore = "needs sshd, ssh-keygen"]
+fn an_unreadable_banner_and_a_refused_session_are_named() {
+    let banner = tempfile::NamedTempFile::new().unwrap();
+    let server = openssh(&format!("Banner {}\nMaxSessions 0", banner.path().display()));
+    for (text, expected) in [
+        (&b"Nur f\xfcr Kunden\n"[..], "login banner"),
+        (
+            "Nur für Kunden\n".as_bytes(),
+            "accepts the login, but refuses a session",
+        ),
+    ] {
+        fs::write(&banner, text).unwrap();
+        run_clients(async {
+            let connected = open(&server.target, &json!({})).connect().await;
+            assert_eq!(outcome(&connected), "not done");
+            let error = connected.unwrap_err().to_string();
+            assert!(error.contains(expected), "{error}");
+        });
+    }
+}
+
+/// Returns a port that leads one connection to a server, and first answers the client with a text.
+fn with_preamble(server: &PartnerServer, text: Vec<u8>) -> u16 {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = listener.local_addr().unwrap().port();
+    let server = TcpStream::connect(format!("127.0.0.1:{}", server.target["port"])).unwrap();
+    std::thread::spawn(move || {
+        let (mut client, _) = listener.accept()?;
+        client.peek(&mut [0])?;
+        client.write_all(&text)?;
+        std::thread::scope(|scope| {
+            scope.spawn(|| io::copy(&mut &server, &mut &client));
+            let _ = io::copy(&mut &client, &mut &server);
+            server.shutdown(Shutdown::Both)
+        })
+    });
+    port
+}
+
+#[test]
+#[ignore = "needs sshd, ssh-keygen"]
+fn a_server_may_send_pages_of_text_before_its_version() {
+    let server = openssh("");
+    let line = [&b"SSH f\xfcr Kunden, SSH-2.0-"[..], &[b'*'; 300], b"\r\n"].concat();
+    run_clients(async {
+        let connect = async |count| {
+            let port = with_preamble(&server, line.repeat(count));
+            open(&server.target, &json!({"port": port})).connect().await
+        };
+        assert_eq!(connect(100).await, Ok(()));
+        let error = connect(300).await.unwrap_err().to_string();
+        assert!(error.contains("does not announce SSH 2"), "{error}");
     });
 }

@@ -1,9 +1,6 @@
 //! Errors of storage targets, in words for people.
 
 use std::error::Error as StdError;
-use std::io::{self, ErrorKind};
-
-use rustls::CertificateError;
 
 /// Failure of a storage target.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -100,60 +97,7 @@ impl TargetError {
 
     /// Returns the error that is the cause of another one.
     pub(super) fn find<'e>(error: &'e (dyn StdError + 'static)) -> Option<&'e Self> {
-        find_cause(error)
-    }
-
-    /// Describes the reason why a connection failed.
-    pub(super) fn from_connection(error: &(dyn StdError + 'static)) -> Self {
-        match find_cause(error) {
-            Some(error) => Self::from_io(error),
-            None => Self::temporary("the server closed the connection without a complete response"),
-        }
-    }
-
-    fn from_io(error: &io::Error) -> Self {
-        let inner = error.get_ref();
-        if let Some(error) = inner.and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
-            return Self::from_tls(error);
-        }
-        // The connector describes its own errors, such as those of the proxy.
-        let is_of_kernel = error.raw_os_error().is_some();
-        match error.kind() {
-            ErrorKind::PermissionDenied => {
-                Self::of_target(format!("{error}: see the setting target_networks"))
-            }
-            ErrorKind::ConnectionRefused if is_of_kernel => {
-                Self::temporary("no server accepts connections at this host and port")
-            }
-            ErrorKind::TimedOut if is_of_kernel => Self::temporary("the server does not respond in time"),
-            ErrorKind::ConnectionReset
-            | ErrorKind::ConnectionAborted
-            | ErrorKind::BrokenPipe
-            | ErrorKind::UnexpectedEof => Self::temporary("the server closed the connection"),
-            _ => Self::temporary(error.to_string()),
-        }
-    }
-
-    /// Describes a failed handshake.
-    pub(super) fn from_tls(error: &rustls::Error) -> Self {
-        let rustls::Error::InvalidCertificate(cause) = error else {
-            let hint = "check the port, or use http:// if the store has no TLS";
-            return Self::of_target(format!("cannot establish TLS: {error}; {hint}"));
-        };
-        let text = match cause {
-            CertificateError::UnknownIssuer => {
-                "the server's certificate is from an unknown authority; the operator can add it with outbound_ca"
-                    .to_owned()
-            }
-            CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
-                "the server's certificate has expired".to_owned()
-            }
-            CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
-                "the server's certificate is for another host name".to_owned()
-            }
-            other => format!("the server's certificate is not valid: {other:?}"),
-        };
-        Self::of_target(text)
+        std::iter::successors(Some(error), |&error| error.source()).find_map(|error| error.downcast_ref())
     }
 }
 
@@ -178,11 +122,6 @@ impl From<object_store::Error> for TargetError {
     }
 }
 
-/// Returns the first error of a type among an error and its causes.
-fn find_cause<'e, E: StdError + 'static>(error: &'e (dyn StdError + 'static)) -> Option<&'e E> {
-    std::iter::successors(Some(error), |&error| error.source()).find_map(|error| error.downcast_ref())
-}
-
 /// Wraps an error for callers of `object_store`.
 pub(super) fn into_error(
     store: &'static str,
@@ -202,19 +141,6 @@ pub(super) fn is_cold(error: &object_store::Error) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn connection_failures_become_words() {
-        let refused = io::Error::new(ErrorKind::PermissionDenied, "the host has a private address");
-        let error = TargetError::from_connection(&refused);
-        assert!(
-            error.text.contains("target_networks") && error.is_permanent,
-            "{error}"
-        );
-        let tls = rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer);
-        let error = TargetError::from_connection(&io::Error::new(ErrorKind::InvalidData, tls));
-        assert!(error.text.contains("outbound_ca"), "{error}");
-    }
 
     #[test]
     fn errors_keep_their_words_inside_those_of_the_store() {

@@ -126,7 +126,7 @@ impl<S: FileServer> FilePartner<S> {
                 // The partner has removed it since the listing of its parent.
                 Err(PartnerError::Missing) if !directory.is_empty() => continue,
                 Err(PartnerError::NotDone(error)) if !directory.is_empty() => {
-                    let text = format!("cannot list {directory:?}: {error}");
+                    let text = format!("cannot list /{directory}: {error}");
                     return Err(PartnerError::NotDone(TargetError { text, ..error }));
                 }
                 entries => entries?,
@@ -178,10 +178,10 @@ impl<S: FileServer> FilePartner<S> {
             (Some(true), _) | (None, FileError::Exists) => Ok(()),
             (None, FileError::Failed(error)) if error.is_refusal => Ok(()),
             (Some(false), FileError::Exists) => Err(PartnerError::NotDone(TargetError::of_object(format!(
-                "cannot create the directory {path:?}: a file has this name"
+                "cannot create the directory /{path}: a file has this name"
             )))),
             (_, error) => {
-                Err(PartnerError::without_effect(error).naming(&format!("create the directory {path:?}")))
+                Err(PartnerError::without_effect(error).naming(&format!("create the directory /{path}")))
             }
         }
     }

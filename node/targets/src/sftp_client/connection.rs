@@ -1,21 +1,24 @@
 //! SSH connection to an SFTP server: host key, and a new connection after a failure.
 
 use std::fmt;
+use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
-use filegrid_outbound::Connector;
 use filegrid_outbound::limits::OUTBOUND_TIMEOUT;
+use filegrid_outbound::{Connector, OutboundError};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use russh::client::{self, DisconnectReason, Handle};
-use russh::keys::{Algorithm, HashAlg, PublicKeyOrCertificate};
+use russh::keys::{Algorithm, HashAlg, PublicKeyOrCertificate, ssh_encoding};
 use tokio::time::{Instant, timeout};
 
 use super::algorithms::{no_common_algorithm, set_algorithms};
 use super::keys::ExpectedHostKey;
 use super::login::{LoginFailure, SessionEnd, log_in};
+use super::preamble::WithoutPreamble;
 use super::read_ahead::ReadAhead;
+use super::reply::shorten;
 use super::requests::{SftpRequests, lost};
 use crate::error::TargetError;
 use crate::login_gate::LoginGate;
@@ -153,19 +156,19 @@ impl SftpConnection {
         // Some servers close the connection in place of refusing a password. A network fault rarely hits the same
         // moment twice.
         let connected = match self.connect_once().await {
-            Err(LoginFailure::ClosedAtPassword) => self.connect_once().await,
+            Err(LoginFailure::ClosedAtPassword(_)) => self.connect_once().await,
             connected => connected,
         };
         connected.map_err(|failure| match failure {
-            LoginFailure::ClosedAtPassword => TargetError::of_login(
-                "the SFTP server closes the connection when it receives the password; check username and password",
-            ),
+            LoginFailure::ClosedAtPassword(end) => TargetError::of_login(format!(
+                "the login ends when the server receives the password ({end}); check username and password"
+            )),
             LoginFailure::Other(error) => error,
         })
     }
 
     async fn connect_once(&self) -> Result<OpenSession, LoginFailure> {
-        let end = Arc::new(Mutex::new(SessionEnd::Unexplained));
+        let end = Arc::new(Mutex::new(SessionEnd::Other(lost())));
         let opened = timeout(OUTBOUND_TIMEOUT * 2, self.open(Arc::clone(&end))).await;
         let mut handle = opened.unwrap_or_else(|_| Err(too_slow()))?;
         // Some servers answer a login slowly, as a protection.
@@ -191,7 +194,6 @@ impl SftpConnection {
         }
         opened.map_err(|error| match error {
             russh::Error::UnknownKey => self.unknown_key(&presented),
-            russh::Error::NoCommonAlgo { theirs, .. } => no_common_algorithm(&theirs),
             russh::Error::KexInit if !self.target.allows_old_algorithms() => TargetError::of_target(
                 "the key exchange with the SFTP server fails; if its groups have only 2048 bits, set oldAlgorithms",
             ),
@@ -268,13 +270,10 @@ impl SftpConnection {
         tried: &[ExpectedHostKey],
         end: &Arc<Mutex<SessionEnd>>,
     ) -> Result<KeyExchange, TargetError> {
-        let host = if self.target.host.contains(':') {
-            format!("[{}]", self.target.host)
-        } else {
-            self.target.host.clone()
-        };
-        let stream = self.connector.connect(&host, self.target.port).await;
-        let stream = stream.map_err(|error| TargetError::from_connection(&error))?;
+        let stream = self
+            .connector
+            .connect(&self.target.host, self.target.port)
+            .await?;
         let (mut config, allows_old) = (config(), self.target.allows_old_algorithms());
         set_algorithms(&mut config, &self.pinned_types(), &types_of(tried), allows_old);
         if let Some(only) = only {
@@ -285,7 +284,7 @@ impl SftpConnection {
             seen: Arc::clone(&self.seen),
             end: Arc::clone(end),
         };
-        let stream = ReadAhead::new(stream, READ_AHEAD_MAX_BYTES);
+        let stream = WithoutPreamble::new(ReadAhead::new(stream, READ_AHEAD_MAX_BYTES));
         Ok(client::connect_stream(Arc::new(config), stream, events).await)
     }
 
@@ -312,7 +311,7 @@ impl SftpConnection {
     async fn start(
         &self,
         handle: &mut Handle<ServerEvents>,
-        end: &Mutex<SessionEnd>,
+        end: &Arc<Mutex<SessionEnd>>,
     ) -> Result<SftpRequests, LoginFailure> {
         log_in(handle, end, &self.target.username, &self.credentials).await?;
         let channel = handle.channel_open_session().await.map_err(TargetError::from)?;
@@ -320,7 +319,7 @@ impl SftpConnection {
             .request_subsystem(true, "sftp")
             .await
             .map_err(TargetError::from)?;
-        Ok(SftpRequests::start(channel).await?)
+        Ok(SftpRequests::start(channel, Arc::clone(end)).await?)
     }
 }
 
@@ -355,13 +354,32 @@ fn too_slow() -> TargetError {
 
 impl From<russh::Error> for TargetError {
     fn from(error: russh::Error) -> Self {
-        match error {
-            russh::Error::IO(error) => Self::from_connection(&error),
-            russh::Error::HUP
-            | russh::Error::Disconnect
-            | russh::Error::SendError
-            | russh::Error::RecvError => lost(),
-            other => Self::of_target(format!("cannot use the SFTP server: {other}")),
-        }
+        describe(&error)
     }
+}
+
+/// Describes an error of russh. Some of its own texts contain Rust values.
+pub(super) fn describe(error: &russh::Error) -> TargetError {
+    TargetError::of_target(match error {
+        russh::Error::IO(error) if error.kind() == ErrorKind::UnexpectedEof => return lost(),
+        russh::Error::IO(error) => return OutboundError::of(error).into(),
+        russh::Error::HUP | russh::Error::Disconnect | russh::Error::SendError | russh::Error::RecvError => {
+            return lost();
+        }
+        russh::Error::NoCommonAlgo { theirs, .. } => return no_common_algorithm(theirs),
+        russh::Error::Version => "the server does not announce SSH 2; check host and port".to_owned(),
+        russh::Error::SshEncoding(ssh_encoding::Error::CharacterEncoding) => {
+            "the node cannot read the SFTP server's login banner or another message, because it is not \
+             in UTF-8; ask the server's operator to convert the text"
+                .to_owned()
+        }
+        russh::Error::SshEncoding(cause) => format!("the SFTP server sends a malformed message: {cause}"),
+        russh::Error::ChannelOpenFailure(reason) => {
+            format!(
+                "the SFTP server accepts the login, but refuses a session: {}",
+                shorten(reason.description())
+            )
+        }
+        other => format!("cannot use the SFTP server: {other}"),
+    })
 }

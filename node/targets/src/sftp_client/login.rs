@@ -11,7 +11,7 @@ use russh::client::{AuthResult, DisconnectReason, Handle, KeyboardInteractiveAut
 use russh::keys::{Algorithm, PrivateKey, PrivateKeyWithHashAlg};
 use russh::{Disconnect, MethodKind, MethodSet};
 
-use super::connection::ServerEvents;
+use super::connection::{ServerEvents, describe};
 use super::keys::decrypt_private_key;
 use super::reply::shorten;
 use super::requests::lost;
@@ -42,8 +42,8 @@ const ATTEMPT_WORDS: [&str; 4] = ["auth", "attempt", "fail", "password"];
 
 /// Reason why a connection has no session.
 pub(super) enum LoginFailure {
-    /// The connection has ended after the password was sent, without a reply or a reason.
-    ClosedAtPassword,
+    /// The connection has ended after the password was sent, without a verdict on it.
+    ClosedAtPassword(TargetError),
     Other(TargetError),
 }
 
@@ -53,37 +53,49 @@ impl From<TargetError> for LoginFailure {
     }
 }
 
-/// Reason that a server has given for the end of a connection.
+/// Reason for the end of a connection.
 #[derive(Clone)]
 pub(super) enum SessionEnd {
-    Unexplained,
-    /// The server refuses the login.
-    Refused,
-    /// The server cannot serve a client at present, with its message.
-    Busy(String),
+    /// The server refuses the login, or cannot serve a client at present.
+    Declined(TargetError),
+    /// Any other end, which may or may not be due to the credentials.
+    Other(TargetError),
 }
 
 impl SessionEnd {
     pub(super) fn new(reason: &DisconnectReason<russh::Error>) -> Self {
         let info = match reason {
             DisconnectReason::ReceivedDisconnect(info) => info,
-            DisconnectReason::Error(russh::Error::NoAuthMethod) => return Self::Refused,
-            DisconnectReason::Error(_) => return Self::Unexplained,
+            DisconnectReason::Error(russh::Error::NoAuthMethod) => return Self::Declined(refusal()),
+            // The next connection may work.
+            DisconnectReason::Error(error) => {
+                return Self::Other(TargetError::temporary(describe(error).text));
+            }
         };
+        let quoting = |mut error: TargetError| {
+            if !info.message.is_empty() {
+                error.text = format!("{error}: {}", shorten(&info.message));
+            }
+            error
+        };
+        let busy = || TargetError::temporary("the SFTP server accepts no login at present");
         let text = info.message.to_ascii_lowercase();
-        match info.reason_code {
-            Disconnect::TooManyConnections | Disconnect::ServiceNotAvailable => {
-                Self::Busy(shorten(&info.message))
-            }
-            Disconnect::NoMoreAuthMethodsAvailable | Disconnect::IllegalUserName => Self::Refused,
+        let has_any = |words: &[&str]| words.iter().any(|word| text.contains(*word));
+        Self::Declined(quoting(match info.reason_code {
+            Disconnect::TooManyConnections | Disconnect::ServiceNotAvailable => busy(),
+            Disconnect::NoMoreAuthMethodsAvailable | Disconnect::IllegalUserName => refusal(),
             // Limits of a user apply after the password.
-            _ if BUSY_WORDS.iter().any(|words| text.contains(*words))
-                && !ATTEMPT_WORDS.iter().any(|word| text.contains(*word)) =>
-            {
-                Self::Busy(shorten(&info.message))
-            }
-            _ if REFUSAL_WORDS.iter().any(|words| text.contains(*words)) => Self::Refused,
-            _ => Self::Unexplained,
+            _ if has_any(&BUSY_WORDS) && !has_any(&ATTEMPT_WORDS) => busy(),
+            _ if has_any(&REFUSAL_WORDS) => refusal(),
+            _ => return Self::Other(quoting(lost())),
+        }))
+    }
+
+    /// Describes the end of a connection after its login, when no message concerns the credentials.
+    pub(super) fn after_login(&self) -> TargetError {
+        match self {
+            Self::Declined(error) if error.is_login => lost(),
+            Self::Declined(error) | Self::Other(error) => error.clone(),
         }
     }
 }
@@ -280,12 +292,8 @@ impl Login<'_> {
         let _ = (&mut *self.handle).await;
         let end = end.lock().clone();
         match end {
-            SessionEnd::Refused => refusal().into(),
-            SessionEnd::Busy(text) => {
-                TargetError::temporary(format!("the SFTP server accepts no login at present: {text}")).into()
-            }
-            SessionEnd::Unexplained if self.has_sent_password => LoginFailure::ClosedAtPassword,
-            SessionEnd::Unexplained => lost().into(),
+            SessionEnd::Other(error) if self.has_sent_password => LoginFailure::ClosedAtPassword(error),
+            SessionEnd::Declined(error) | SessionEnd::Other(error) => error.into(),
         }
     }
 }

@@ -6,6 +6,7 @@ mod download;
 pub(super) mod keys;
 mod login;
 mod partner_files;
+mod preamble;
 mod read_ahead;
 mod remote_files;
 mod reply;

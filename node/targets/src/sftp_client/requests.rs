@@ -16,6 +16,7 @@ use russh::{Channel, ChannelMsg, ChannelReadHalf, ChannelWriteHalf};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::timeout;
 
+use super::login::SessionEnd;
 use super::reply::{Reply, malformed};
 use crate::error::TargetError;
 use crate::filesystem::FileError;
@@ -56,6 +57,8 @@ pub(super) enum Request {
 pub(super) struct SftpRequests {
     packets: mpsc::UnboundedSender<Bytes>,
     waiting: Arc<WaitingRequests>,
+    /// Where the handler of the connection notes its end.
+    end: Arc<Mutex<SessionEnd>>,
     slots: Semaphore,
     next_id: AtomicU32,
     /// Names of the extensions that the server supports.
@@ -104,7 +107,10 @@ impl WaitingRequests {
 
 impl SftpRequests {
     /// Starts the protocol on a channel.
-    pub(super) async fn start(channel: Channel<Msg>) -> Result<Self, TargetError> {
+    pub(super) async fn start(
+        channel: Channel<Msg>,
+        end: Arc<Mutex<SessionEnd>>,
+    ) -> Result<Self, TargetError> {
         let (mut read, write) = channel.split();
         let (packets, queue) = mpsc::unbounded_channel();
         let waiting = Arc::new(WaitingRequests::default());
@@ -121,7 +127,7 @@ impl SftpRequests {
                 Some(ChannelMsg::Failure) => {
                     return Err(TargetError::of_target("the account has no access by SFTP"));
                 }
-                Some(ChannelMsg::Eof | ChannelMsg::Close) | None => return Err(lost()),
+                Some(ChannelMsg::Eof | ChannelMsg::Close) | None => return Err(end.lock().after_login()),
                 Some(_) => {}
             }
         }
@@ -130,6 +136,7 @@ impl SftpRequests {
         let mut requests = Self {
             packets,
             waiting,
+            end,
             slots: Semaphore::new(REQUESTS_MAX_COUNT),
             next_id: AtomicU32::new(1),
             extensions,
@@ -177,11 +184,11 @@ impl SftpRequests {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let reply = self.waiting.add(id);
         if self.packets.send(packet(kind, id, fill)).is_err() {
-            return Err(lost().into());
+            return Err(self.end.lock().after_login().into());
         }
         match timeout(OUTBOUND_IDLE_TIMEOUT, reply).await {
             Ok(Ok(packet)) => Reply::parse(packet.first().copied().unwrap_or(0), &packet, HEAD_BYTES),
-            Ok(Err(_)) => Err(lost().into()),
+            Ok(Err(_)) => Err(self.end.lock().after_login().into()),
             Err(_) => {
                 self.waiting.close();
                 Err(TargetError::temporary("the SFTP server does not respond in time").into())
