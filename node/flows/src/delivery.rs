@@ -330,13 +330,14 @@ impl Courier<'_> {
         // A server that is down must fail before the intent.
         self.partner.connect().await?;
         let parcel = self.pack(state, result).await?;
-        (state.parcels, state.has_intent) = ([parcel].into(), true);
+        (state.parcels, state.has_intent, state.intent_error) = ([parcel].into(), true, None);
         if let Err(interruption) = journal.save(state).await {
             state.has_intent = false;
             return Err(interruption);
         }
         if let Err(error) = self.put((state, 0), journal, result).await? {
             state.has_intent = matches!(error, PartnerError::Failed(_));
+            state.intent_error = Some(error.to_string());
             return Err(match error {
                 PartnerError::Exists => error.into(),
                 error => with_advice(error, "ask the partner for the right to upload there"),
@@ -397,7 +398,7 @@ impl Courier<'_> {
         if state.parcels.is_empty() {
             return Ok(());
         }
-        state.has_intent = true;
+        (state.has_intent, state.intent_error) = (true, None);
         let mut prepared = journal.save(state).await;
         while prepared.is_ok()
             && let Some(parcel) = state.parcels.front().cloned()
@@ -407,6 +408,7 @@ impl Courier<'_> {
                 Ok(Ok(())) => state.advance(),
                 Ok(Err(PartnerError::Missing)) => prepared = Err(Interruption::Uncertain(vanished(&parcel))),
                 Ok(Err(error)) => {
+                    state.intent_error = Some(error.to_string());
                     // Until the server has shown otherwise, the intent stays.
                     let parcel = state.parcels.front().unwrap_or(&parcel);
                     let temporary = parcel.temporary.as_deref().unwrap_or_default();

@@ -104,8 +104,12 @@ impl Courier<'_> {
                 // The part that has arrived would be in the way.
                 remove_if_allowed(self.partner, &parcel.path).await?;
             }
+            let cause = state
+                .intent_error
+                .as_deref()
+                .unwrap_or("the node has seen no reply");
             state.doubt(format!(
-                "the delivery of /{} got no reply, and the server does not show its outcome",
+                "the delivery of /{} was not confirmed, and the server does not show its outcome: {cause}",
                 parcel.path
             ))?;
         } else if let Some(parcel) = state.parcels.front().filter(|_| has_both_names) {

@@ -24,6 +24,9 @@ pub(crate) struct Delivery {
     pub(crate) parcels: VecDeque<Parcel>,
     /// True if the parcels may have got their final names.
     pub(crate) has_intent: bool,
+    /// Error of the request that has followed the last intent, for the reason of an uncertain job.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) intent_error: Option<String>,
     /// True if a version before 0.4.0 has seen the rename of its intent fail.
     #[serde(skip_serializing)]
     is_refused: bool,

@@ -125,7 +125,9 @@ impl Refusal {
         let details = self.details();
         Some(match self.code.as_str() {
             "BadDigest" | "XAmzContentSHA256Mismatch" | "XAmzContentChecksumMismatch" | "Md5Mismatch" => {
-                TargetError::of_request("the bytes were damaged on their way to the store")
+                TargetError::of_request(format!(
+                    "the bytes were damaged on their way to the store{details}"
+                ))
             }
             "RequestTimeout" | "IncompleteBody" => {
                 TargetError::of_request(format!("the store has not received the whole request{details}"))
@@ -176,7 +178,8 @@ impl Refusal {
             "AccessDenied" if self.message.contains("Invalid signature") => "the secret access key is wrong",
             _ => return None,
         };
-        Some(TargetError::of_login(text))
+        // The message may repeat a part of the credentials.
+        Some(TargetError::of_login(format!("{text} ({})", self.code)))
     }
 
     /// Describes the other error codes that every request would get.
@@ -209,7 +212,11 @@ impl Refusal {
             }
             _ => self.checksum_advice()?,
         };
-        Some(TargetError::of_target(text))
+        let (cause, advice) = text.split_at(text.find(';').unwrap_or(text.len()));
+        Some(TargetError::of_target(format!(
+            "{cause}{}{advice}",
+            self.details()
+        )))
     }
 
     /// Names the setting that helps if the store misses a checksum, or does not know the one that was sent.
@@ -268,7 +275,9 @@ impl Refusal {
                 _ => self.wrong_region(),
             },
             401 => TargetError::of_login(format!("the credentials are wrong{details}")),
-            403 => TargetError::refusal(format!("the credentials have no right to do this{details}")),
+            403 => TargetError::refusal(format!(
+                "the store says that the credentials have no right to do this{details}"
+            )),
             408 | 429 | 503 => self.overloaded(),
             // Stores respond in this way to a name that no object can have.
             400 | 414 if self.request == RequestKind::Head => {
@@ -276,7 +285,7 @@ impl Refusal {
             }
             416 => TargetError::of_object("the object is shorter than expected"),
             200 => TargetError::refusal(format!("the store has not completed the request{details}")),
-            507 => TargetError::of_target("the store is full, or its quota is used up"),
+            507 => TargetError::of_target(format!("the store is full, or its quota is used up{details}")),
             status @ 500.. => {
                 TargetError::temporary(format!("the store fails with status {status}{details}"))
             }

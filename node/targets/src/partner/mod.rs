@@ -1,7 +1,7 @@
 //! Files at a target as a partner sees them, for flows.
 //!
 //! Unlike the objects of mirrors, these files keep their names, get no modification time, and their directories are
-//! never removed. No request is repeated: only the caller knows if a repetition could deliver a file twice.
+//! never removed. No request that changes a file is repeated: only the caller knows if that could deliver it twice.
 
 mod content;
 mod file_server;

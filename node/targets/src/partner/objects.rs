@@ -29,8 +29,8 @@ const PARTS_IN_FLIGHT_COUNT: usize = 2;
 
 /// Objects of a bucket as the files of a partner.
 pub(crate) struct ObjectPartner {
-    /// Client that repeats failed requests, and therefore only reads.
-    reader: Arc<BucketStore>,
+    /// Client that repeats failed requests, for all that neither publishes nor deletes an object.
+    retrying: Arc<BucketStore>,
     /// Client that sends each request once.
     writer: Arc<BucketStore>,
     /// Like `writer`, but its uploads in parts replace nothing at S3.
@@ -99,12 +99,12 @@ fn into_parts(content: ByteStream, length: u64) -> BoxStream<'static, Result<Put
 
 impl ObjectPartner {
     pub(crate) fn new(
-        reader: Arc<BucketStore>,
+        retrying: Arc<BucketStore>,
         writer: Arc<BucketStore>,
         creator: Option<Arc<BucketStore>>,
     ) -> Self {
         Self {
-            reader,
+            retrying,
             writer,
             creator,
             locks: NameLocks::default(),
@@ -118,7 +118,7 @@ impl ObjectPartner {
         max_entries: usize,
     ) -> Result<PartnerListing, TargetError> {
         let (mut listing, mut budget) = (PartnerListing::default(), ListingBudget::new(max_entries));
-        let prefix = match self.reader.full_path(directory) {
+        let prefix = match self.retrying.full_path(directory) {
             path if path.is_root() => String::new(),
             path => format!("{path}/"),
         };
@@ -127,7 +127,7 @@ impl ObjectPartner {
             path.match_indices('/')
                 .all(|(end, _)| enters(path.split_at(end).0))
         };
-        let mut pages = self.reader.pages(Some(directory), None, true);
+        let mut pages = self.retrying.pages(Some(directory), None, true);
         while let Some(page) = pages.try_next().await? {
             budget.add_reply()?;
             for object in &page.objects {
@@ -152,7 +152,7 @@ impl ObjectPartner {
 
     /// Fails if an object exists. Some stores ignore the condition of a write.
     async fn check_absent(&self, location: &Path) -> Result<(), PartnerError> {
-        match self.reader.head(location).await.map_err(unchanged) {
+        match self.retrying.head(location).await.map_err(unchanged) {
             Ok(_) => Err(PartnerError::Exists),
             Err(PartnerError::Missing) => Ok(()),
             Err(error) => Err(error),
@@ -212,10 +212,10 @@ impl ObjectPartner {
             attributes,
             ..PutMultipartOptions::default()
         };
-        let id = self.writer.create_multipart_opts(location, options).await;
+        let id = self.retrying.create_multipart_opts(location, options).await;
         let id = &id.map_err(invisible)?;
         let uploads = parts.enumerate().map(|(index, part)| async move {
-            let uploaded = self.writer.put_part(location, id, index, part?).await;
+            let uploaded = self.retrying.put_part(location, id, index, part?).await;
             uploaded.map_err(invisible)
         });
         let completed = match uploads.buffered(PARTS_IN_FLIGHT_COUNT).try_collect().await {
@@ -224,7 +224,7 @@ impl ObjectPartner {
         };
         if completed.is_err() {
             // If this fails too, the parts remain for a lifecycle rule of the bucket.
-            let _ = self.writer.abort_multipart(location, id).await;
+            let _ = self.retrying.abort_multipart(location, id).await;
         }
         completed
     }
@@ -294,7 +294,7 @@ impl Partner for ObjectPartner {
     }
 
     async fn resolve(&self, path: &str) -> Result<String, PartnerError> {
-        Ok(format!("/{}", self.reader.full_path(&location(path)?)))
+        Ok(format!("/{}", self.retrying.full_path(&location(path)?)))
     }
 
     async fn list(
@@ -310,7 +310,9 @@ impl Partner for ObjectPartner {
 
     async fn stat(&self, path: &str) -> Result<PartnerFile, PartnerError> {
         let location = location(path)?;
-        let found = self.reader.get_opts(&location, GetOptions::new().with_head(true));
+        let found = self
+            .retrying
+            .get_opts(&location, GetOptions::new().with_head(true));
         match found.await.map_err(unchanged) {
             Ok(found) => {
                 let job = found.attributes.get(&Attribute::Metadata(JOB_ATTRIBUTE.into()));
@@ -322,7 +324,7 @@ impl Partner for ObjectPartner {
             // The response to `HEAD` is the same if the whole bucket is missing.
             Err(PartnerError::Missing) => {
                 let appeared = || TargetError::of_request("the object has just been created");
-                let cause = self.reader.probe(&self.reader.full_path(&location)).await;
+                let cause = self.retrying.probe(&self.retrying.full_path(&location)).await;
                 Err(cause.map_or_else(|| PartnerError::NotDone(appeared()), unchanged))
             }
             Err(error) => Err(error),
@@ -334,7 +336,7 @@ impl Partner for ObjectPartner {
     }
 
     async fn read(&self, path: &str) -> Result<ByteStream, PartnerError> {
-        let found = self.reader.get(&location(path)?).await.map_err(unchanged)?;
+        let found = self.retrying.get(&location(path)?).await.map_err(unchanged)?;
         let size = found.meta.size;
         let content = found
             .into_stream()
