@@ -1,7 +1,7 @@
 //! Tests of flows, by the REST API of the program.
 
 mod bucket;
-mod flow;
+pub(crate) mod flow;
 mod lasting_faults;
 mod local;
 mod memory;

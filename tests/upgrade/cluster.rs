@@ -114,6 +114,16 @@ impl Cluster {
         curl(&[&url, "-H", token, "--json", &flow.to_string()])
     }
 
+    /// Creates an S3 target at the first node, and returns the response. Nothing connects to the target.
+    fn create_target(&self, token: &str, encryption: Option<&str>) -> String {
+        let url = format!("http://127.0.0.1:{}/targets", self.port + 11);
+        let target = json!({
+            "name": "bucket", "kind": "s3", "endpoint": "https://s3.invalid", "bucket": "files", "accessKeyId": "id",
+            "secretAccessKey": "secret", "serverSideEncryption": encryption,
+        });
+        curl(&[&url, "-H", token, "--json", &target.to_string()])
+    }
+
     /// Waits until the cluster version and the levels of the members, then of both nodes, are these.
     fn wait_for_levels(&self, expected: [&str; 6]) {
         poll(|| {
@@ -402,11 +412,15 @@ fn the_cluster_version_is_raised_only_after_the_upgrade() {
     cluster.wait_for_levels(["0.4", "0.5", "0.4", "0.4", "0.5", "0.4"]);
     cluster.refuses_to_raise("member 2 still runs version 0.4");
 
-    // Old processes receive no flow that they would misread. Turning an option off needs no new version.
+    // Old processes receive no setting that they would misread. Turning an option off needs no new version.
     let refused = cluster.create_flow(&tokens[0], true);
     assert!(refused.contains("still runs version 0.4"), "{refused}");
     let created = cluster.create_flow(&tokens[0], false);
     assert!(created.contains(r#""everyVersion":false"#), "{created}");
+    let refused = cluster.create_target(&tokens[0], Some("AES256"));
+    assert!(refused.contains("still runs version 0.4"), "{refused}");
+    let created = cluster.create_target(&tokens[0], None);
+    assert!(created.contains(r#""serverSideEncryption":null"#), "{created}");
 
     // The console of each version shows the node of the other one.
     for (asked, other, version) in [(0, 1, "0.4.2"), (1, 0, env!("CARGO_PKG_VERSION"))] {
@@ -456,6 +470,8 @@ fn the_cluster_version_is_raised_only_after_the_upgrade() {
             .create_flow(&tokens[0], true)
             .contains(r#""everyVersion":true"#)
     });
+    let created = cluster.create_target(&tokens[0], Some("AES256"));
+    assert!(created.contains(r#":"AES256""#), "{created}");
 
     // An old member with an empty directory is not admitted either.
     let (authority, address) = (

@@ -92,11 +92,13 @@ export async function decideUncertainJob(admin) {
   let writeCount = 0;
   const store = await serve((request, response) => {
     if (request.method !== "PUT") return response.writeHead(404).end();
+    if (request.headers["x-amz-server-side-encryption-aws-kms-key-id"] !== "bank") return response.writeHead(403).end();
     return (writeCount += 1) % 2 === 1 ? response.destroy() : response.writeHead(200, { ETag: '"1"' }).end();
   });
   await admin.open("Targets");
   const address = { Name: "Bank", Kind: "S3 or compatible", "URL of the store": store, Bucket: "inbox" };
-  await admin.submit("New target", { ...address, "Access key ID": "id", "Secret access key": "secret" });
+  const encryption = { "More settings": true, "Server-side encryption": "aws:kms", "KMS key": "bank" };
+  await admin.submit("New target", { ...address, "Access key ID": "id", "Secret access key": "secret", ...encryption });
   await page.getByRole("heading", { name: "Bank" }).waitFor();
   await customer.store({ "/out/payment.xml": 40 });
   await admin.open("Flows");

@@ -21,7 +21,7 @@ use tokio::sync::Semaphore;
 use uuid::Uuid;
 
 use crate::bucket::azure::AzureRequests;
-use crate::bucket::google::GoogleRequests;
+use crate::bucket::google::{GoogleRequests, WithoutTranscoding};
 use crate::bucket::http_client::ObjectClient;
 use crate::bucket::s3::S3Requests;
 use crate::bucket::{BucketStore, OwnRequests};
@@ -408,6 +408,15 @@ fn open_s3(
         UploadChecksum::Sha256 => builder.with_checksum_algorithm(Checksum::SHA256),
         UploadChecksum::Signature | UploadChecksum::None => builder,
     };
+    // The crate exports these options only by their names.
+    for (name, value) in ["aws_server_side_encryption", "aws_sse_kms_key_id"]
+        .into_iter()
+        .zip(target.encryption())
+    {
+        if let Some(value) = value {
+            builder = builder.with_config(name.parse()?, value);
+        }
+    }
     let payer = builder.get_config_value(&AmazonS3ConfigKey::RequestPayer);
     let objects = builder.build()?;
     let requests = S3Requests {
@@ -501,7 +510,9 @@ fn open_gcs(
         .with_bucket_name(&target.bucket)
         .with_retry(client.retries())
         .with_config(GoogleConfigKey::Client(ClientConfigKey::AllowHttp), "false")
-        .with_http_connector(client.for_store(lacks_credentials, "GOOGLE_SERVICE_ACCOUNT"))
+        .with_http_connector(WithoutTranscoding(
+            client.for_store(lacks_credentials, "GOOGLE_SERVICE_ACCOUNT"),
+        ))
         .build()
         .map_err(|_| TargetError::of_target("serviceAccountKey is wrong: its private key cannot be read"))?;
     let requests = GoogleRequests {
@@ -533,6 +544,8 @@ mod tests {
             path_style,
             checksum: None,
             conditional_writes: true,
+            server_side_encryption: None,
+            kms_key_id: None,
         })
     }
 

@@ -86,6 +86,14 @@ pub struct S3Target {
     /// Some stores refuse that header.
     #[serde(default = "default_true")]
     pub conditional_writes: bool,
+    /// Encryption that the store is asked to apply to new objects; null for the default of the bucket.
+    ///
+    /// Only [`TargetSettings::omit_defaults`] makes this field and the next one `None`.
+    #[serde(default = "default_null", skip_serializing_if = "Option::is_none")]
+    pub server_side_encryption: Option<Option<String>>,
+    /// ID, alias or ARN of the KMS key; null for the default key of the store.
+    #[serde(default = "default_null", skip_serializing_if = "Option::is_none")]
+    pub kms_key_id: Option<Option<String>>,
 }
 
 /// Checksum by which an S3 store verifies an upload.
@@ -233,6 +241,10 @@ fn default_off() -> Option<bool> {
     Some(false)
 }
 
+fn default_null() -> Option<Option<String>> {
+    Some(None)
+}
+
 fn default_connections() -> u8 {
     2
 }
@@ -295,10 +307,14 @@ impl TargetSettings {
         }
     }
 
-    /// Removes the unused fields that version 0.3 does not know, before the settings are stored.
+    /// Removes the unused fields that earlier versions do not know, before the settings are stored.
     pub fn omit_defaults(&mut self) {
         if let TargetKind::Sftp(target) = &mut self.kind {
             target.old_algorithms = target.old_algorithms.filter(|is_on| *is_on);
+        }
+        if let TargetKind::S3(target) = &mut self.kind {
+            target.server_side_encryption.take_if(|value| value.is_none());
+            target.kms_key_id.take_if(|value| value.is_none());
         }
     }
 
@@ -338,9 +354,28 @@ impl TargetSettings {
 }
 
 impl S3Target {
+    /// Returns the server-side encryption and its KMS key.
+    pub(crate) fn encryption(&self) -> [Option<&str>; 2] {
+        [&self.server_side_encryption, &self.kms_key_id].map(|field| field.as_ref()?.as_deref())
+    }
+
+    fn check_encryption(&self) -> Result<(), String> {
+        match self.encryption() {
+            [Some("aws:kms" | "aws:kms:dsse"), key] => key.map_or(Ok(()), |key| check_word("kmsKeyId", key)),
+            [None | Some("AES256"), None] => Ok(()),
+            [None | Some("AES256"), Some(_)] => {
+                Err("kmsKeyId: a key needs the serverSideEncryption aws:kms or aws:kms:dsse".to_owned())
+            }
+            [Some(_), _] => {
+                Err("serverSideEncryption: expected AES256, aws:kms, aws:kms:dsse, or null".to_owned())
+            }
+        }
+    }
+
     fn check(&self, credentials: &TargetCredentials, is_operators: bool) -> Result<(), String> {
         check_name("bucket", &self.bucket, b"-._")?;
         check_name("region", &self.region, b"-_")?;
+        self.check_encryption()?;
         if let Some(endpoint) = &self.endpoint {
             let host = check_endpoint(endpoint)?;
             if host.starts_with(&format!("{}.", self.bucket)) {

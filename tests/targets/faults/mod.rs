@@ -2,6 +2,8 @@
 
 mod azure;
 mod container;
+mod encryption;
+mod flows;
 mod listings;
 mod mirrors;
 mod s3;

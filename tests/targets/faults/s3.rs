@@ -20,7 +20,7 @@ fn is_copy(request: &Request) -> bool {
     request.field("x-amz-copy-source").is_some()
 }
 
-fn is_completion(request: &Request) -> bool {
+pub(super) fn is_completion(request: &Request) -> bool {
     request.method == "POST" && request.parameter("uploadId").is_some()
 }
 

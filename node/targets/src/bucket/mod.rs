@@ -357,13 +357,14 @@ impl MultipartStore for BucketStore {
     }
 
     async fn abort_multipart(&self, path: &Path, id: &MultipartId) -> Result<()> {
-        let aborted = match self.azure() {
-            Some(azure) => match BlockUpload::parse(id)?.staged_at {
+        let aborted = match &*self.requests {
+            OwnRequests::Azure(azure) => match BlockUpload::parse(id)?.staged_at {
                 Some(staged) => azure.delete(&self.full_path(&staged)).await,
                 // Azure has no request that removes blocks. They expire after a week.
                 None => Ok(()),
             },
-            None => self.parts.abort_multipart(&self.full_path(path), id).await,
+            OwnRequests::S3(s3) => s3.abort_upload(&self.full_path(path), id).await,
+            OwnRequests::Google(_) => self.parts.abort_multipart(&self.full_path(path), id).await,
         };
         match aborted {
             Err(Error::NotFound { .. }) => Ok(()),

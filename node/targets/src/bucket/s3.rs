@@ -8,7 +8,7 @@ use object_store::aws::{AwsAuthorizer, AwsCredentialProvider};
 use object_store::client::{HttpRequestBody, HttpResponse};
 use object_store::path::Path;
 
-use super::http_client::{ObjectClient, encode_path, expect_success};
+use super::http_client::{ObjectClient, encode_path, encode_query, expect_success};
 use crate::error::{TargetError, into_error, is_cold};
 
 /// Name of the store in errors.
@@ -32,6 +32,15 @@ impl S3Requests {
     pub(crate) async fn list(&self, query: &str) -> Result<HttpResponse> {
         let request = Request::get(format!("{}?{query}", self.bucket_url));
         self.send(request, String::new()).await
+    }
+
+    /// Removes an unfinished upload.
+    ///
+    /// `object_store` would add encryption headers, which S3 does not define here.
+    pub(crate) async fn abort_upload(&self, path: &Path, id: &str) -> Result<()> {
+        let query = encode_query(&[("uploadId", id)]);
+        let request = Request::delete(format!("{}/{}?{query}", self.bucket_url, encode_path(path)));
+        expect_success(STORE, path, &self.send(request, String::new()).await?)
     }
 
     /// Makes an object of a cold storage class readable, which takes hours.

@@ -72,6 +72,12 @@ const say = wordsOf("targets", {
   pathStyle: ["Bucket in the path of URLs", "Bucket im Pfad der URLs"],
   conditionalWrites: ["Use conditional writes", "Bedingt schreiben"],
   checksum: ["Checksum", "Prüfsumme"],
+  serverSideEncryption: ["Server-side encryption", "Serverseitige Verschlüsselung"],
+  kmsKeyId: ["KMS key", "KMS-Schlüssel"],
+  kmsKeyIdFault: [
+    "Choose an encryption with KMS and enter the key without spaces, or leave this field empty.",
+    "Wählen Sie eine Verschlüsselung mit KMS und einen Schlüssel ohne Leerzeichen, oder lassen Sie das Feld leer.",
+  ],
   account: ["Storage account", "Speicherkonto"],
   container: ["Container", "Container"],
   accountKey: ["Account key", "Kontoschlüssel"],
@@ -131,6 +137,7 @@ function settings({ site }, target) {
   const key = { fold: "keys", isShown: (/** @type {Item} */ { removeKey }) => !removeKey };
   const kinds = [...`${SERVERS} ${STORES}`.split(" "), ...(site.isOperator ? ["directory"] : [])];
   const checksums = [["", say("usual")], ...["crc64nvme", "sha256", "signature", "none"].map((one) => [one, one])];
+  const encryptions = [["", say("usual")], ...["AES256", "aws:kms", "aws:kms:dsse"].map((one) => [one, one])];
   const directory = { apiName: "path", toForm: (/** @type {Item} */ { path }) => path };
   return [
     { name: "name", ...required, isNarrow: !target, isFormOnly: true },
@@ -158,6 +165,8 @@ function settings({ site }, target) {
     { name: "maxBytesPerSecond", type: "size", unit: "MB", suffix: "/s", ...more, ...narrow },
     only(STORES, "storageClass", more, narrow, { placeholder: say("usual") }),
     only("s3", "checksum", more, narrow, { type: "choice", options: checksums }),
+    only("s3", "serverSideEncryption", more, narrow, { type: "choice", options: encryptions }),
+    only("s3", "kmsKeyId", more, narrow, { placeholder: say("usual") }),
     ...["pathStyle", "conditionalWrites"].map((name) => only("s3", name, more, { type: "flag", initial: true })),
     only("sftp", "oldAlgorithms", more, { type: "flag" }),
     only("ftp", "certificate", more, { type: "lines" }),

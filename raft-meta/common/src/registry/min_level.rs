@@ -32,7 +32,7 @@ const SETTINGS_OF_V0_4: &[&str] = &[
     "ignoreUploader",
 ];
 /// Keys that 0.5 has introduced.
-const SETTINGS_OF_V0_5: &[&str] = &["everyVersion"];
+const SETTINGS_OF_V0_5: &[&str] = &["everyVersion", "serverSideEncryption"];
 /// Event types that 0.5 has introduced. An older node cannot run a webhook that lists one.
 const EVENT_TYPES_OF_V0_5: &[&str] = &["flow.decided", "flow.superseded", "job.reminder"];
 
