@@ -113,6 +113,15 @@ table! {
         command: r#"curl -sSf --fail-early -u "$NAME:$PASSWORD" -T 'file[0-2].bin' "http://$HOST:$PORT/dav/""#,
         ..CURL
     },
+    #[ignore = "needs curl, ssh-keygen"]
+    curl_with_an_rsa_key: Sender {
+        client: "curl with an RSA user key",
+        node_options: &["sftp_old_clients"],
+        account_options: &["AllowSha1"],
+        setup: "ssh-keygen -q -t rsa -b 2048 -m PEM -N '' -f ~/key",
+        command: r#"curl -sS --fail-early -k -u "$NAME:" --key ~/key -T 'file[0-2].bin' "sftp://$HOST:$PORT/""#,
+        ..CURL
+    },
     #[ignore = "needs python:paramiko"]
     paramiko_by_sftp: Sender {
         command: r#"python3 "$DRIVERS/send_paramiko.py" *"#,

@@ -53,6 +53,23 @@ fn only_the_node_is_a_default_program() {
     assert_eq!(defaults, ["filegrid"]);
 }
 
+/// Cargo gives a library the published `rsa` if it asks for a feature that `node/sftp/rsa` lacks.
+#[test]
+fn the_ssh_libraries_use_the_wrapper_of_rsa() {
+    let lock = std::fs::read_to_string(root().join("Cargo.lock")).unwrap();
+    for library in ["russh", "ssh-key"] {
+        let name = format!("name = \"{library}\"");
+        let versions: Vec<_> = lock
+            .split("[[package]]")
+            .filter(|entry| entry.contains(&name))
+            .collect();
+        assert!(
+            !versions.is_empty() && versions.iter().all(|entry| entry.contains("\"rsa 0.10.999\"")),
+            "{library} bypasses node/sftp/rsa; give that crate the version and the features that {library} asks for"
+        );
+    }
+}
+
 /// Adds the Rust and Markdown files below a directory, whose path from the root is `prefix`.
 fn collect(directory: &Path, prefix: &str, files: &mut Vec<SourceFile>) {
     for entry in std::fs::read_dir(directory).unwrap() {
