@@ -100,7 +100,7 @@ struct Options {
     neighbours: bool,
     /// Measure whole programs that copy a tree: filegridctl, rclone, rsync and lftp
     /// Its rows are small, distant-small, mixed and distant-mixed, and --servers selects programs
-    #[arg(long, conflicts_with_all = ["cluster", "neighbours", "write", "baseline"])]
+    #[arg(long, conflicts_with_all = ["cluster", "neighbours", "write"])]
     clients: bool,
     /// Count the instructions of filegrid for each request, with callgrind
     #[arg(long)]
@@ -176,6 +176,7 @@ fn main() -> Result<(), String> {
     }
     if options.clients {
         let mut programs = client_programs::all();
+        programs.extend(options.baseline.as_ref().map(|_| client_programs::baseline()));
         programs.retain(|program| named(program.name, &options.servers));
         println!(
             "{}. The median of {} rounds.\n",

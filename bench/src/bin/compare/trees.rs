@@ -133,7 +133,7 @@ impl Tree {
                 }
                 // The copies stay to the end, because ext4 is slower after many deletes.
                 let copy = place.directory.join(format!("{id}-{number}-copy-{round}"));
-                let mut run = || contestant.run(&copy, &format!("/round-{round}"));
+                let mut run = || contestant.run(place, &copy, &format!("/round-{round}"));
                 let done = if is_distant { delay_line::with(run) } else { run() };
                 let verified = done.and_then(|()| self.verify(&copy, contestant.count));
                 verified.map_err(|why| format!("{}: {why}", contestant.kind.name))?;
@@ -164,7 +164,7 @@ impl Tree {
 impl Contestant<'_> {
     /// Uploads the tree to a new directory, and downloads it to `copy`.
     #[allow(clippy::cast_precision_loss, reason = "results are rounded for display")]
-    fn run(&mut self, copy: &Path, remote: &str) -> Result<(), String> {
+    fn run(&mut self, place: &ServerEnvironment, copy: &Path, remote: &str) -> Result<(), String> {
         let door = self
             .server
             .door(self.kind.service, Operation::Upload)
@@ -174,6 +174,7 @@ impl Contestant<'_> {
             .zip(&mut self.rounds)
         {
             let mut command = (self.kind.command)(&TreeCopy {
+                place,
                 door,
                 local,
                 remote,

@@ -7,10 +7,11 @@ use loadtest::run_config::{Access, SftpAccess};
 
 use super::login::{PASSWORD, USER};
 use super::programs::{Program, ours};
-use super::{Endpoint, ServerKind, Service, filegrid, minio, openssh, s3};
+use super::{Endpoint, ServerEnvironment, ServerKind, Service, filegrid, minio, openssh, s3};
 
 /// Copy of a tree.
 pub(crate) struct TreeCopy<'a> {
+    pub(crate) place: &'a ServerEnvironment,
     pub(crate) door: &'a Endpoint,
     pub(crate) local: &'a Path,
     /// Path below the served directory.
@@ -32,7 +33,9 @@ pub(crate) struct ClientKind {
 pub(crate) fn all() -> Vec<ClientKind> {
     use Service::{Ftp, Http, Sftp};
     vec![
-        kind("filegridctl, filegrid", filegrid::kind, Http, 1, filegridctl),
+        kind("filegridctl, filegrid", filegrid::kind, Http, 1, |copy| {
+            filegridctl(copy, copy.place.program.as_deref())
+        }),
         kind("rclone, 16 transfers, MinIO", minio::kind, Http, 40, |copy| {
             rclone_s3(copy, 16)
         }),
@@ -58,6 +61,17 @@ pub(crate) fn all() -> Vec<ClientKind> {
         ),
         kind("lftp, 32 transfers, filegrid", filegrid::kind, Ftp, 40, lftp),
     ]
+}
+
+/// Returns the programs of `--baseline`.
+pub(crate) fn baseline() -> ClientKind {
+    kind(
+        "filegridctl, baseline",
+        filegrid::baseline,
+        Service::Http,
+        1,
+        |copy| filegridctl(copy, copy.place.baseline.as_deref()),
+    )
 }
 
 fn kind(
@@ -99,8 +113,12 @@ impl TreeCopy<'_> {
     }
 }
 
-fn filegridctl(copy: &TreeCopy<'_>) -> Result<Command, String> {
-    let mut command = Command::new(ours("filegridctl").ok_or("filegridctl is not built")?);
+/// Returns the `filegridctl` beside a node's program, or else beside this one.
+fn filegridctl(copy: &TreeCopy<'_>, node: Option<&Path>) -> Result<Command, String> {
+    let program = node
+        .map(|node| node.with_file_name("filegridctl"))
+        .or_else(|| ours("filegridctl"));
+    let mut command = Command::new(program.ok_or("filegridctl is not built")?);
     command
         .arg(if copy.is_upload { "push" } else { "pull" })
         .args(copy.ends(""))
