@@ -81,6 +81,8 @@ impl Refusal {
     pub(crate) fn is_about_object(&self) -> bool {
         match (self.status, self.code.as_str()) {
             (404, "NoSuchBucket" | "ContainerNotFound") => false,
+            // MinIO reports an unknown key of its key service in this way.
+            (404, code) if code.to_ascii_lowercase().starts_with("kms") => false,
             // The client for Google would hide the status.
             (404, "NoSuchUpload") => self.request != RequestKind::Completion,
             (404, _)
@@ -383,6 +385,13 @@ mod tests {
         ] {
             assert_eq!(reach(coded(status, code)), (true, true, false), "{code}");
         }
+    }
+
+    #[test]
+    fn a_missing_encryption_key_is_no_missing_object() {
+        let body = "<Error><Code>kms:KeyNotFound</Code></Error>";
+        let refusal = Refusal::new(RequestKind::Other, 404, &HeaderMap::new(), body);
+        assert!(!refusal.is_about_object() && refusal.describe().text.contains("kms:KeyNotFound"));
     }
 
     #[test]

@@ -210,7 +210,9 @@ pub(crate) fn shown_error(head: &RequestHead, error: Error) -> Error {
     }
     match error {
         Error::Timeout(_) => Error::Disconnected,
-        Error::TooManyRequests { detail, .. } => Error::Locked(detail).with(ErrorCode::Locked.at("maxSessions")),
+        Error::TooManyRequests { detail, .. } => {
+            Error::Locked(detail).with(ErrorCode::Locked.at("maxSessions"))
+        }
         Error::Unavailable { .. } | Error::Gateway(_) | Error::StorageFull | Error::QuotaExceeded(_)
             if head.method() == "HEAD" =>
         {
