@@ -51,7 +51,7 @@ pub(crate) struct PullOptions {
 
 impl PushOptions {
     pub(crate) fn run(&self, cli: &Cli) -> Result<CommandOutput, String> {
-        check_named(&self.path, &self.transfer)?;
+        check_named(&self.path, self.transfer.deletes || self.moves)?;
         let source = PushSource::open(&self.source, &self.path, &self.transfer, self.moves)?;
         let summary = source.push(session(cli, &self.path, login(cli)?, &self.transfer, false)?)?;
         Ok(output_of(cli, summary))
@@ -60,7 +60,7 @@ impl PushOptions {
 
 impl PullOptions {
     pub(crate) fn run(&self, cli: &Cli) -> Result<CommandOutput, String> {
-        check_named(&self.path, &self.transfer)?;
+        check_named(&self.path, self.transfer.deletes)?;
         let session = session(cli, &self.path, login(cli)?, &self.transfer, self.follows)?;
         if self.follows {
             match filegrid_transfer::follow(session, &self.directory, &self.transfer)? {}
@@ -80,11 +80,11 @@ fn parse_path(text: &str) -> Result<String, PathError> {
     }
 }
 
-/// Refuses `--delete` with an empty path, which mostly comes from an unset variable.
-pub(crate) fn check_named(path: &str, options: &TransferOptions) -> Result<(), String> {
-    if path.is_empty() && options.deletes {
+/// Refuses an empty path for a command that `removes` files. It mostly comes from an unset variable.
+pub(crate) fn check_named(path: &str, removes: bool) -> Result<(), String> {
+    if path.is_empty() && removes {
         return Err(
-            "cannot use --delete: the path on the server is empty; write / if you mean the root".to_owned(),
+            "cannot remove files: the path on the server is empty; write / if you mean the root".to_owned(),
         );
     }
     Ok(())

@@ -73,8 +73,10 @@ fn a_disk_without_case_loses_no_file_to_another_spelling() {
         &["-t", "exfat-fuse", "-o", "loop", image.to_str().unwrap()],
     );
     let rename = |from, to| server.call("/api/move", json!({"Movelist": [{"from": from, "to": to}]}));
-    server.put("/old/reports/a", b"1");
+    write_all(&machine.source, &["reports/a"]);
+    machine.push(&["--exclude=image"]);
     machine.pull(&[]);
+    assert_eq!(machine.pull(&[])["unchanged"]["files"], 1);
     for (from, to) in [("/old/reports", "/old/Reports"), ("/old/Reports", "/old/rEports")] {
         rename(from, to);
         assert_eq!(machine.pull(&["--delete", "--dry-run"])["onlyLocal"], 0);

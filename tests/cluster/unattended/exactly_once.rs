@@ -98,6 +98,10 @@ fn run_seed(seed: u64) {
     let mut machine = Machine::new(&server);
     machine.ports = vec![proxy.port];
     let (mut roll, mut files_count) = (|count| random_below(&mut dice, count), 0);
+    // Without a shared home directory, only the lock in the outbox keeps pushes apart.
+    if seed.is_multiple_of(2) {
+        fs::write(machine.source.with_file_name("state"), "").unwrap();
+    }
     let mut follower = machine.start(&FOLLOW);
     for _ in 0..16 {
         // A name returns as soon as its last file has left both the outbox and the flow.

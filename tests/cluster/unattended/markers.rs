@@ -56,7 +56,9 @@ fn a_marker_that_is_written_again_during_a_push_waits_for_the_next() {
 fn a_pull_fetches_markers_last_too() {
     let server = Server::start();
     let machine = Machine::new(&server);
-    write_all(&machine.source, &["a.done", "a.pdf", "b.done"]);
+    write_all(&machine.source, &["a.done", "b.done"]);
+    // Nobody waits for a time in the far future.
+    write(&machine.source, "a.pdf", b"1", 2 * TIME_MS);
     machine.push(&[]);
     server.put("/old/b.pdf", b"young");
     process::wait(

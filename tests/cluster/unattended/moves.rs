@@ -48,6 +48,11 @@ fn a_move_removes_each_confirmed_file_although_others_fail() {
     );
     assert_eq!(local_paths(&machine.source), ["/d", "/taken"]);
     assert_eq!(server.get("/old/other").text(), "OTHER");
+    assert!(
+        machine
+            .fail(&["push", "source", "", "--move"])
+            .contains("write /")
+    );
     let both = machine.command(&MOVE).arg("--delete").output().unwrap();
     assert_eq!(both.status.code(), Some(2));
 }

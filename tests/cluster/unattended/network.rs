@@ -36,6 +36,25 @@ fn no_status_of_a_proxy_makes_a_follower_skip_or_falsify_a_file() {
 }
 
 #[test]
+fn a_pull_passes_a_rate_limit_that_refuses_the_request_after_a_preparation() {
+    let (server, is_exhausted) = (Server::start(), Mutex::new(false));
+    let proxy = Proxy::start(server.port, move |request| {
+        match std::mem::replace(
+            &mut *is_exhausted.lock().unwrap(),
+            request.head.contains("/prepare"),
+        ) {
+            true => page(429),
+            false => request.forward(),
+        }
+    });
+    let mut machine = Machine::new(&server);
+    write_all(&machine.source, &["a", "b"]);
+    machine.push(&[]);
+    machine.ports = vec![proxy.port];
+    assert_eq!(count(&machine.pull(&[]), "transferred"), 2);
+}
+
+#[test]
 fn a_form_that_a_proxy_refuses_is_divided_unless_it_was_stored() {
     for forwards_all in [false, true] {
         let server = Server::start();

@@ -28,6 +28,17 @@ fn each_file_can_have_a_line_and_failures_reach_standard_error() {
         lines.starts_with("would be sent /a\\n\nwould be deleted /b\n"),
         "{lines}"
     );
+    let (_, [lines, _]) = push(&machine, &["-v", "--delete", "--max-delete=0"], Stdio::piped());
+    assert_eq!(lines, "sent /a\\n\nkept /b\n");
+    File::create(machine.source.join("log")).unwrap();
+    let (status, [_, errors]) = push(&machine, &["--delete", "--min-age=1h"], Stdio::null());
+    assert_eq!(
+        (status, &*errors),
+        (
+            Some(0),
+            "filegridctl: --delete waits for a run that transfers /log\n"
+        )
+    );
     write_all(&machine.source, &["b"]);
     let (status, [_, errors]) = push(&machine, &[], Stdio::null());
     assert_eq!(

@@ -45,7 +45,7 @@ impl AdminClient {
         FileImportOptions { to, transfer }: &FileImportOptions,
         cli: &Cli,
     ) -> Result<CommandOutput, String> {
-        check_named(to, transfer)?;
+        check_named(to, transfer.deletes)?;
         let source = PushSource::open(directory, TreePath::from_walk(to).as_str(), transfer, false)?;
         self.warn_of_webhooks(association)?;
         let scopes = if transfer.deletes {

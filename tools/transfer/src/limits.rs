@@ -27,6 +27,8 @@ pub(crate) const CHUNK_BYTES: u64 = 16 << 20;
 pub(crate) const RESUMABLE_LIFETIME: Duration = Duration::from_secs(7 * 24 * 3600);
 /// Time for which the server knows an idempotency key: seven days, less a margin for the clocks.
 pub(crate) const KEY_LIFETIME_MS: i64 = 6 * 24 * 3_600_000;
+/// Lead that another clock may have. A later time is wrong, so `--min-age` does not wait for it.
+pub(crate) const CLOCK_SKEW_MAX_MS: i64 = 24 * 3_600_000;
 /// Attempts of a file that changes, arrives with a wrong checksum, or fails while the server works.
 pub(crate) const FILE_ATTEMPTS_MAX_COUNT: u32 = 3;
 

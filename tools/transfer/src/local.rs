@@ -4,7 +4,7 @@
 //! neither a name from the server nor a link of a local user leads outside.
 
 use std::ffi::{CStr, CString};
-use std::fs::{File, Metadata};
+use std::fs::{File, FileTimes, Metadata};
 use std::io::{self, Write as _};
 use std::os::fd::OwnedFd;
 use std::path::Path;
@@ -21,6 +21,7 @@ use crate::excludes::{CURSOR_FILE, UNFINISHED_SUFFIX};
 use crate::names::open_directory;
 use crate::platform::sync_filesystem;
 use crate::split_path;
+use crate::workers::now_ms;
 
 /// Without `NONBLOCK`, a pipe that has replaced a file would block the transfer.
 const FILE_FLAGS: OFlags = OFlags::NOFOLLOW
@@ -288,7 +289,13 @@ pub(crate) fn set_time(file: &File, modified_ms: i64) -> io::Result<()> {
     } else {
         UNIX_EPOCH.checked_add(span)
     };
-    file.set_modified(time.ok_or_else(|| io::Error::other("its time is out of range"))?)
+    let time = time.ok_or_else(|| io::Error::other("its time is out of range"))?;
+    // Some FUSE filesystems ignore a request that sets only one of the two times.
+    file.set_times(
+        FileTimes::new()
+            .set_modified(time)
+            .set_accessed(UNIX_EPOCH + Duration::from_millis(now_ms().unsigned_abs())),
+    )
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use jiff::{Span, SpanRelativeTo};
 
-use crate::limits::{CONNECTIONS_COUNT, CONNECTIONS_MAX_COUNT};
+use crate::limits::{CLOCK_SKEW_MAX_MS, CONNECTIONS_COUNT, CONNECTIONS_MAX_COUNT};
 use crate::markers::Marker;
 use crate::workers::now_ms;
 
@@ -51,7 +51,7 @@ pub struct TransferOptions {
     /// Show the result, and change nothing.
     #[arg(long = "dry-run")]
     pub is_dry_run: bool,
-    /// Print a line for each file that is transferred, postponed, removed or deleted.
+    /// Print a line for each file that is transferred, postponed, removed, deleted or kept.
     #[arg(short = 'v', long = "verbose")]
     pub is_verbose: bool,
 }
@@ -64,8 +64,10 @@ impl TransferOptions {
 
     /// Returns true if `--min-age` leaves a file for a later run.
     pub(crate) fn is_young(&self, modified_ms: i64) -> bool {
-        let age = || u64::try_from(now_ms().saturating_sub(modified_ms)).unwrap_or(0);
-        self.min_age.is_some_and(|min| Duration::from_millis(age()) < min)
+        self.min_age.is_some_and(|min| {
+            let age_ms = now_ms().saturating_sub(modified_ms);
+            age_ms > -CLOCK_SKEW_MAX_MS && Duration::from_millis(age_ms.try_into().unwrap_or(0)) < min
+        })
     }
 
     pub(crate) fn is_marker(&self, path: &str) -> bool {

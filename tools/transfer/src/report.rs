@@ -13,7 +13,7 @@ use crate::error::{ErrorKind, TransferError};
 use crate::excludes::Excludes;
 use crate::limits::LEFT_OUT_MAX_COUNT;
 use crate::view::View;
-use crate::{TransferOptions, rest_below};
+use crate::{TransferOptions, TransferOutput, rest_below};
 
 /// Superfluous entries that are named.
 const SUPERFLUOUS_MAX_COUNT: usize = 20;
@@ -183,6 +183,21 @@ impl Report {
             && !self.has_more_missing.load(Ordering::Relaxed);
         self.has_deleted.store(is_complete, Ordering::Relaxed);
         Ok(is_complete)
+    }
+
+    /// Names the entries that `--delete` has not deleted.
+    pub(crate) fn note_kept<'p>(&self, paths: impl Iterator<Item = &'p String>, output: &dyn TransferOutput) {
+        let count = paths.inspect(|path| output.change("kept", None, path)).count();
+        // Such a run succeeds, and a file that is always young would stop the deletions unnoticed.
+        if count > 0
+            && self.postponed.files.get() > 0
+            && let Some(first) = self.missing.lock().keys().next()
+        {
+            output.warn(&format!(
+                "--delete waits for a run that transfers {}",
+                first.escape_debug()
+            ));
+        }
     }
 
     /// Notes an entry that is left out, but that makes the receiver lack no file.

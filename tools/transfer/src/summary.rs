@@ -34,7 +34,7 @@ impl FileCounter {
 /// Side that receives the files.
 #[derive(Clone, Copy)]
 pub(crate) enum Receiver {
-    Filegrid,
+    Filegrid { moves: bool },
     Local,
 }
 
@@ -69,7 +69,7 @@ impl Report {
             });
         }
         let only = match receiver {
-            Receiver::Filegrid => "onlyInFilegrid",
+            Receiver::Filegrid { .. } => "onlyInFilegrid",
             Receiver::Local => "onlyLocal",
         };
         let json = json!({
@@ -152,9 +152,9 @@ impl Report {
             }
         }
         let (superfluous, paths) = (self.superfluous.get(), self.superfluous_paths.lock());
-        if superfluous > 0 {
+        if superfluous > 0 && !matches!(receiver, Receiver::Filegrid { moves: true }) {
             let place = match receiver {
-                Receiver::Filegrid => "in filegrid",
+                Receiver::Filegrid { .. } => "in filegrid",
                 Receiver::Local => "in the local directory",
             };
             let _ = writeln!(

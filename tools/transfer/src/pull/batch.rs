@@ -15,7 +15,7 @@ use zip::{ExtraField, ZipArchive};
 
 use super::placement::Download;
 use super::{Pull, Wanted};
-use crate::error::{ErrorKind, TransferError};
+use crate::error::{ErrorKind, Failure, TransferError};
 use crate::platform::sync_filesystem;
 use crate::server::encode;
 
@@ -58,15 +58,21 @@ impl Pull<'_> {
         let request =
             json!({ "Filelist": Vec::from_iter(files.iter().map(|file| self.server.full_path(&file.path))) });
         let max_bytes: u64 = files.iter().map(|file| file.size + HEADERS_MAX_BYTES).sum();
+        let mut prepared = None;
         let bytes = self.server.request_content(|to| {
-            let id = to
-                .post_json::<Prepared>("/api/download/prepare", &request)?
-                .into_body()
-                .rslt;
-            let mut response = to.accept(
-                to.get(&format!("/api/download/multi?id={}&release=true", encode(&id)))
-                    .call()?,
-            )?;
+            let id = match prepared.take() {
+                Some(id) => id,
+                None => {
+                    to.post_json::<Prepared>("/api/download/prepare", &request)?
+                        .into_body()
+                        .rslt
+                }
+            };
+            let route = format!("/api/download/multi?id={}&release=true", encode(&id));
+            let response = to.accept(to.get(&route).call()?);
+            // The rate limit of a proxy may refuse the second of two requests each time.
+            prepared = matches!(response, Err(Failure::Foreign { .. })).then_some(id);
+            let mut response = response?;
             let length = response.body().content_length().unwrap_or(max_bytes);
             if length > max_bytes {
                 return Err(changed().into());

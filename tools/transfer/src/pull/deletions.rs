@@ -97,14 +97,18 @@ impl Pull<'_> {
             return downloads;
         }
         let files_count = report.superfluous_files.files.get() - counted_before;
-        if !report.begin_deletions(self.options, files_count, is_source_empty)? {
+        let (paths, allowed) = (
+            entries.iter().map(|(path, _)| path),
+            report.begin_deletions(self.options, files_count, is_source_empty),
+        );
+        if !matches!(allowed, Ok(true)) {
             let reason =
                 "it is not deleted while another file is missing; mend that, and restart the command";
-            entries
-                .iter()
-                .filter(|_| self.follows())
-                .for_each(|(path, _)| report.add_fault(path, reason));
-            return Ok(());
+            match self.follows() {
+                true => paths.for_each(|path| report.add_fault(path, reason)),
+                false => report.note_kept(paths, &*self.server.output),
+            }
+            return allowed.map(drop);
         }
         // A power cut must not keep a deletion, and take the name of the file's successor.
         if !entries.is_empty() && !self.options.is_dry_run {

@@ -23,6 +23,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use self::journal::Journal;
+use self::publish::journal_error;
 use self::records::UploadRecords;
 use self::scan::{Job, Scan};
 use self::source::{FileState, SourceEntry, SourceWalk, WalkRules};
@@ -129,7 +130,9 @@ impl<'a> PushSource<'a> {
             source: self,
             options,
             report: Report::default(),
-            journal: journal.transpose().map_err(|cause| refused(&cause))?,
+            journal: journal
+                .transpose()
+                .map_err(|cause| refused(&journal_error(cause)))?,
             root,
             records,
             has_checksums: AtomicBool::new(true),
@@ -148,7 +151,8 @@ impl<'a> PushSource<'a> {
             )
         };
         let result = show_progress(&push.report, options, sizes, || push.run(&view, listing));
-        push.report.finish(result, begun, (options, Receiver::Filegrid))
+        push.report
+            .finish(result, begun, (options, Receiver::Filegrid { moves: self.moves }))
     }
 }
 
@@ -208,17 +212,21 @@ impl<'a> Push<'a> {
             }
         })?;
         self.send_markers(markers)?;
-        let files_count = self.report.superfluous_files.files.get();
-        if self.options.deletes
-            && self
-                .report
-                .begin_deletions(self.options, files_count, !has_files)?
-        {
-            scan.superfluous
-                .chunks(BATCH_COUNT)
-                .try_for_each(|paths| self.delete(paths))?;
+        if !self.options.deletes {
+            return Ok(());
         }
-        Ok(())
+        let files_count = self.report.superfluous_files.files.get();
+        match self.report.begin_deletions(self.options, files_count, !has_files) {
+            Ok(true) => scan
+                .superfluous
+                .chunks(BATCH_COUNT)
+                .try_for_each(|paths| self.delete(paths)),
+            refused => {
+                self.report
+                    .note_kept(scan.superfluous.iter(), &*self.server.output);
+                refused.map(drop)
+            }
+        }
     }
 
     fn send_all(

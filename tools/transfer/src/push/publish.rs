@@ -98,7 +98,7 @@ impl Push<'_> {
                 entry
                     .files
                     .iter()
-                    .for_each(|file| self.note_sent(&file.path, file.state.size));
+                    .for_each(|file| self.report.unchanged.add(file.state.size));
                 None
             } else if now_ms().saturating_sub(entry.sent_ms) > KEY_LIFETIME_MS {
                 Some("too long ago for the server to remember".to_owned())
@@ -216,7 +216,7 @@ impl Push<'_> {
     }
 }
 
-fn journal_error(error: io::Error) -> TransferError {
+pub(super) fn journal_error(error: io::Error) -> TransferError {
     let cause = format!("cannot use the journal {JOURNAL_DIRECTORY} in the source directory: {error}");
     TransferError::new(ErrorKind::Fatal, cause)
 }
