@@ -73,6 +73,38 @@ fn files_and_directories_are_sorted_and_matched() {
 }
 
 #[test]
+fn a_pattern_with_a_fixed_beginning_finds_its_names_in_both_directions() {
+    let server = Server::start();
+    for name in ["a", "a*b", "aa", "ab", "ab1", "ab😀", "ac", "b"] {
+        server.put(&format!("/{name}"), b"1");
+    }
+    for (pattern, mut expected) in [
+        ("ab*", vec!["ab", "ab1", "ab😀"]),
+        ("a[!b]", vec!["aa", "ac"]),
+        ("a*b", vec!["a*b", "ab"]),
+        ("a\\**", vec!["a*b"]),
+        ("ad*", vec![]),
+    ] {
+        for descending in [false, true] {
+            let mut body = json!({"match": pattern, "descending": descending, "limit": 1});
+            let mut found = Vec::new();
+            loop {
+                let page = list(&server, body.clone());
+                found.extend(names(&page).into_iter().map(str::to_owned));
+                if page["cursor"].is_null() {
+                    break;
+                }
+                body["cursor"] = page["cursor"].clone();
+            }
+            assert_eq!(found, expected, "{body}");
+            expected.reverse();
+        }
+    }
+    let page = list(&server, json!({"match": "ab*", "cursor": "n.0.0.b"}));
+    assert_eq!(page["items"], json!([]));
+}
+
+#[test]
 fn a_cursor_of_the_largest_size_gets_a_page() {
     let server = Server::start();
     server.put("/b", b"1");

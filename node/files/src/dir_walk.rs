@@ -1,6 +1,6 @@
 //! Listings of directories in slices, so that a large one delays no other client.
 
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 use std::rc::Rc;
 
 use filegrid_auth::Scope;
@@ -8,7 +8,9 @@ use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{Party, Slice};
 use filegrid_common::registry::{Right, Rights};
 use filegrid_store::kv::Moment;
-use filegrid_tree::{DirId, Row, RowRef, TreeError, TreePath, View, keys, list_dir, list_dir_back, walk};
+use filegrid_tree::{
+    DirId, Row, RowRef, TreeError, TreePath, View, ViewError, Visit, keys, list_dir, list_dir_back, walk,
+};
 
 use crate::view_walk::{ReplacedNames, ViewWalk};
 use crate::{Pattern, UserFiles};
@@ -57,6 +59,49 @@ impl RowSlice {
 
     fn is_over(&mut self) -> bool {
         self.0.get_or_insert_with(Slice::first).is_over()
+    }
+}
+
+/// View whose scans read only the entries of a directory whose names have a prefix.
+struct PrefixView<'v> {
+    view: &'v dyn View,
+    keys: Range<Vec<u8>>,
+}
+
+impl<'v> PrefixView<'v> {
+    fn new(view: &'v dyn View, directory: DirId, prefix: &str) -> Self {
+        let start = keys::row(directory, prefix);
+        // Names are UTF-8, which never contains the byte 0xff.
+        let end = [start.as_slice(), &[0xff]].concat();
+        Self {
+            view,
+            keys: start..end,
+        }
+    }
+
+    /// Returns the part of a range that has the prefix, if there is one.
+    fn narrow<'k>(&'k self, from: &'k [u8], to: &'k [u8]) -> Option<(&'k [u8], &'k [u8])> {
+        let (from, to) = (
+            from.max(self.keys.start.as_slice()),
+            to.min(self.keys.end.as_slice()),
+        );
+        (from < to).then_some((from, to))
+    }
+}
+
+impl View for PrefixView<'_> {
+    fn get(&self, key: &[u8], with: &mut dyn FnMut(&[u8])) -> Result<bool, ViewError> {
+        self.view.get(key, with)
+    }
+
+    fn scan(&self, from: &[u8], to: &[u8], visit: &mut Visit<'_>) -> Result<(), ViewError> {
+        self.narrow(from, to)
+            .map_or(Ok(()), |(from, to)| self.view.scan(from, to, visit))
+    }
+
+    fn scan_back(&self, from: &[u8], to: &[u8], visit: &mut Visit<'_>) -> Result<(), ViewError> {
+        self.narrow(from, to)
+            .map_or(Ok(()), |(from, to)| self.view.scan_back(from, to, visit))
     }
 }
 
@@ -349,7 +394,10 @@ impl DirWalk {
     ) -> Result<ControlFlow<()>, Error> {
         self.files.check_current()?;
         let view = self.view();
-        let view = view.as_ref();
+        let view: &dyn View = match (self.directory, &self.pattern) {
+            (Some(directory), Some(pattern)) => &PrefixView::new(view.as_ref(), directory, pattern.prefix()),
+            _ => view.as_ref(),
+        };
         let (mut last, mut flow) = (None, ControlFlow::Continue(()));
         let each = &mut |name: &str, row: RowRef<'_>, is_folder: bool| {
             let is_match = self.pattern.as_ref().is_none_or(|pattern| pattern.matches(name));

@@ -18,6 +18,7 @@ pub struct Pattern {
     stars: BitSet,
     /// Number of elements other than `*`.
     length: usize,
+    prefix: String,
 }
 
 /// An element other than `*`.
@@ -27,6 +28,14 @@ struct Element {
 }
 
 impl Element {
+    /// Returns the character that matches, if no other does.
+    fn only_character(&self) -> Option<char> {
+        match self.ranges.as_slice() {
+            [range] if !self.is_negated && range.start() == range.end() => Some(*range.start()),
+            _ => None,
+        }
+    }
+
     fn matches(&self, character: char) -> bool {
         self.ranges.iter().any(|range| range.contains(&character)) != self.is_negated
     }
@@ -98,11 +107,23 @@ impl Pattern {
     }
 
     fn new(elements: &[Element], stars: BitSet) -> Self {
+        let before_stars = elements
+            .iter()
+            .enumerate()
+            .take_while(|(at, _)| !stars.contains(*at));
         Self {
             ranges: ranges(elements),
             stars,
             length: elements.len(),
+            prefix: before_stars
+                .map_while(|(_, element)| element.only_character())
+                .collect(),
         }
+    }
+
+    /// Returns the text with which all matching names begin.
+    pub(crate) fn prefix(&self) -> &str {
+        &self.prefix
     }
 
     /// Returns true if the whole name matches.
@@ -259,6 +280,22 @@ mod tests {
         assert!(plain.matches("a.b") && !plain.matches("a.bc") && !plain.matches("a"));
         assert!(Pattern::parse(&"?".repeat(256)).is_none());
         assert!(matches(&"?".repeat(255), &"x".repeat(255)));
+    }
+
+    #[test]
+    fn the_prefix_ends_at_the_first_choice() {
+        for (pattern, prefix) in [
+            ("ab*c", "ab"),
+            ("*a", ""),
+            ("é?a", "é"),
+            ("a[b]c[de]", "abc"),
+            ("a[!b]", "a"),
+            ("a[b-c]", "a"),
+            ("a\\*b*", "a*b"),
+            ("a[b", "a[b"),
+        ] {
+            assert_eq!(Pattern::parse_name(pattern).unwrap().prefix(), prefix);
+        }
     }
 
     /// Matches by trying all lengths for each `*`.
