@@ -12,6 +12,7 @@ use fjall::{AbstractTree as _, Database, Keyspace, PersistMode, Readable, Snapsh
 
 use super::KvError;
 use super::damage::Damage;
+use super::empty_ranges::EmptyRanges;
 use super::row_table::{Base, RowTable};
 use crate::limits::{TREE_CACHE_BYTES, TREE_MEMTABLE_BYTES};
 
@@ -26,6 +27,8 @@ pub(super) struct LsmTree {
     database: Database,
     keyspace: Keyspace,
     damage: Arc<Damage>,
+    /// Shared by the snapshots of the present rows, and replaced before those rows change.
+    empty: Arc<EmptyRanges>,
 }
 
 impl LsmTree {
@@ -38,6 +41,7 @@ impl LsmTree {
             database,
             keyspace,
             damage: Arc::clone(damage),
+            empty: Arc::default(),
         })
     }
 
@@ -47,11 +51,13 @@ impl LsmTree {
             snapshot: self.database.snapshot(),
             keyspace: self.keyspace.clone(),
             damage: Arc::clone(&self.damage),
+            empty: Arc::clone(&self.empty),
         })
     }
 
     /// Adds the changed rows of a table atomically, as a sorted run, without journal and memtable.
-    pub(super) fn add_run(&self, table: &RowTable) -> Result<(), KvError> {
+    pub(super) fn add_run(&mut self, table: &RowTable) -> Result<(), KvError> {
+        self.empty = Arc::new(self.empty.after(table));
         let add = || {
             // The ingestion would flush the memtable too, but only a flush by a worker removes old journals.
             self.keyspace.rotate_memtable()?;
@@ -69,7 +75,7 @@ impl LsmTree {
     /// Adds the changed rows of a table atomically, by journal and memtable.
     ///
     /// This suits few rows: every fourth run, however short, makes compaction rewrite a whole level.
-    pub(super) fn add_batch(&self, table: &RowTable) -> Result<(), KvError> {
+    pub(super) fn add_batch(&mut self, table: &RowTable) -> Result<(), KvError> {
         let mut batch = self.database.batch();
         let Ok(()) = table.each_changed(|key, value| {
             match value {
@@ -81,6 +87,7 @@ impl LsmTree {
         if batch.is_empty() {
             return Ok(());
         }
+        self.empty = Arc::new(self.empty.after(table));
         let added = self.wait_for_workers();
         let added = added.and_then(|()| batch.durability(Some(PersistMode::Buffer)).commit());
         checked(&self.damage, added)
@@ -119,6 +126,7 @@ struct LsmSnapshot {
     snapshot: Snapshot,
     keyspace: Keyspace,
     damage: Arc<Damage>,
+    empty: Arc<EmptyRanges>,
 }
 
 impl LsmSnapshot {
@@ -128,16 +136,17 @@ impl LsmSnapshot {
 
     fn visit_all(
         &self,
-        rows: impl Iterator<Item = fjall::Guard>,
+        from: &[u8],
+        to: &[u8],
+        is_back: bool,
         visit: &mut Visit<'_>,
     ) -> Result<(), ViewError> {
-        for row in rows {
-            let (key, value) = self.read(row.into_inner())?;
-            if visit(&key, &value).is_break() {
-                break;
-            }
-        }
-        Ok(())
+        let read = |from: &[u8], to: &[u8]| {
+            let rows = self.snapshot.range(&self.keyspace, from..to);
+            rows.map(|row| self.read(row.into_inner()))
+        };
+        self.empty
+            .scan((shortened(from), shortened(to)), is_back, read, visit)
     }
 }
 
@@ -148,13 +157,11 @@ impl View for LsmSnapshot {
     }
 
     fn scan(&self, from: &[u8], to: &[u8], visit: &mut Visit<'_>) -> Result<(), ViewError> {
-        let range = shortened(from)..shortened(to);
-        self.visit_all(self.snapshot.range(&self.keyspace, range), visit)
+        self.visit_all(from, to, false, visit)
     }
 
     fn scan_back(&self, from: &[u8], to: &[u8], visit: &mut Visit<'_>) -> Result<(), ViewError> {
-        let range = shortened(from)..shortened(to);
-        self.visit_all(self.snapshot.range(&self.keyspace, range).rev(), visit)
+        self.visit_all(from, to, true, visit)
     }
 }
 

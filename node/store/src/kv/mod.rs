@@ -7,6 +7,7 @@
 mod checkpoint;
 mod checkpoint_schedule;
 mod damage;
+mod empty_ranges;
 mod fjall;
 mod known_directories;
 mod lsm_tree;

@@ -14,7 +14,7 @@ impl Default for NoRows {
     }
 }
 
-struct EmptyView;
+pub(super) struct EmptyView;
 
 impl View for EmptyView {
     fn get(&self, _: &[u8], _: &mut dyn FnMut(&[u8])) -> Result<bool, ViewError> {

@@ -143,6 +143,14 @@ impl RowTable {
         TableSnapshot { table: self, writes }
     }
 
+    /// Returns the keys from `from` up to the greater key `to` that the table sets, in their order.
+    pub(super) fn keys_with_values(&self, from: &[u8], to: &[u8]) -> Vec<Key> {
+        let state = self.state.read();
+        let rows = state.newest.range(Key::from_slice(from)..Key::from_slice(to));
+        let set = rows.filter(|(_, version)| version.value.is_some());
+        set.map(|(key, _)| Key::from_slice(key)).collect()
+    }
+
     /// Passes each changed row to `with` once, in the order of the keys. Writes wait meanwhile.
     pub(super) fn each_changed<E>(
         &self,

@@ -109,6 +109,34 @@ fn snapshots_keep_their_rows_across_writes_flushes_and_restarts() {
 }
 
 #[test]
+fn ranges_that_were_empty_hide_no_row_from_older_or_newer_snapshots() {
+    let (directory, random) = (tempfile::tempdir().unwrap(), &mut SmallRng::seed_from_u64(2));
+    let mut model = Model::new();
+    for _ in 0..3 {
+        let rows = open(directory.path());
+        let mut snapshots = vec![(rows.snapshot(), model.clone())];
+        for round in 0..15 {
+            let mut batch = any_batch(random, &mut model);
+            if round % 4 == 1 {
+                std::mem::take(&mut model)
+                    .into_keys()
+                    .for_each(|key| batch.delete(key));
+            }
+            rows.write(batch).unwrap();
+            if random.gen_bool(0.8) {
+                block_on(rows.persist()).unwrap();
+            }
+            snapshots.push((rows.snapshot(), model.clone()));
+            // Each scan leaves empty ranges, and the last scans are those of the oldest rows.
+            for (view, model) in snapshots.iter().rev().take(5) {
+                check(view.as_ref(), model, random);
+                assert_eq!(all(view.as_ref()), *model);
+            }
+        }
+    }
+}
+
+#[test]
 fn other_threads_see_a_batch_completely_or_not_at_all() {
     let directory = tempfile::tempdir().unwrap();
     let (rows, is_done) = (Arc::new(open(directory.path())), AtomicBool::new(false));

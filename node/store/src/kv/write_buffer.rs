@@ -56,7 +56,7 @@ impl WriteBuffer {
             room: Condvar::new(),
         });
         let for_thread = Arc::clone(&shared);
-        let thread = threads::spawn("tree-write", move || for_thread.run(&tree))
+        let thread = threads::spawn("tree-write", move || for_thread.run(tree))
             .map_err(|error| KvError(format!("no thread can be started: {error}")))?;
         let thread = Some(thread);
         Ok(Self { shared, thread })
@@ -120,7 +120,7 @@ impl Shared {
     }
 
     /// Writes tables to the tree, until the buffer is dropped or the tree fails.
-    fn run(&self, tree: &LsmTree) {
+    fn run(&self, mut tree: LsmTree) {
         loop {
             let mut state = self.state.lock();
             let is_early = |state: &mut State| {
