@@ -2,20 +2,21 @@
 
 use std::time::Duration;
 
-/// Largest blob that is stored inline in a record of the log; a larger one gets a file.
-///
-/// Measured: the log is faster up to 512 KiB, but beyond 128 KiB the gain shrinks while compaction copies
-/// more.
+/// Largest blob that is stored inline in a record of the log. A download holds it in memory.
 pub const INLINE_MAX_BYTES: usize = 128 << 10;
-/// Size at which a batch of the log is closed.
+/// Largest upload that is stored in the log, as several inline blobs; a larger one gets a file.
+///
+/// A file costs some four flushes more, but compaction never has to copy it.
+pub const LOGGED_MAX_BYTES: usize = 3 * INLINE_MAX_BYTES;
+/// Size at which a batch of the log is closed, unless it has to wait for the disk anyway.
 ///
 /// Measured: four writes of 256 KiB in flight are as fast as two of 1 MiB, and their replies are spread over
 /// time.
 pub const BATCH_TARGET_BYTES: usize = 256 << 10;
-/// Closed batches that may wait for the disk before staging further blobs waits too.
+/// Multiple of that size to which a batch grows while it waits for the disk: 2 MiB.
 ///
-/// Together with the batches in flight this limits the memory of a log.
-pub(crate) const BACKLOG_MAX_BATCHES: usize = 8;
+/// Staging waits while the closed batches are as long. With the batches in flight this limits the memory of a log.
+pub(crate) const BACKLOG_FACTOR: usize = 8;
 /// Recycled segments that are kept beyond the configured number of ready ones.
 ///
 /// Further segments are deleted, so that large blobs can use their space.

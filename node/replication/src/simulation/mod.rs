@@ -48,6 +48,9 @@ use crate::rules::Rule;
 /// Unix time in milliseconds at which each run begins.
 const BEGIN_MS: i64 = 1_800_000_000_000;
 
+/// Seed from which runs [have pictures](World::has_pictures).
+const FIRST_SEED_WITH_PICTURES: u64 = 1 << 32;
+
 /// Plays a seed. Returns its trace, with the promise that it has broken.
 fn play(seed: u64, mistake: Option<Mistake>, faults: &[Fault]) -> (Vec<String>, Result<(), String>) {
     let trace = Trace::default();
@@ -94,6 +97,17 @@ fn groups_lose_nothing_and_answer_in_time() {
     // In 286 a backup is the first to end a stall of all disks. In 973 waiting uploads occupy all clients.
     play_all(seeds(20).chain([286, 973]), |seed| {
         drop(assert_survives(seed, &Fault::ALL))
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn pictures_and_long_batches_survive_failovers_and_power_cuts() {
+    play_all(seeds(2), |seed| {
+        assert_survives(
+            FIRST_SEED_WITH_PICTURES | seed,
+            &[Fault::Blackout, Fault::Kill, Fault::Isolation],
+        );
     });
 }
 

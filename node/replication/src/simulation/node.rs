@@ -39,6 +39,14 @@ const LOG_OPTIONS: LogOptions = LogOptions {
     in_flight: 2,
     durability: Durability::Commit,
 };
+/// A picture fits into a segment, and a few waiting uploads begin a long batch.
+const PICTURE_LOG_OPTIONS: LogOptions = LogOptions {
+    segment_bytes: 512 << 10,
+    first_segment_bytes: 512 << 10,
+    batch_bytes: 4 << 10,
+    in_flight: 1,
+    ..LOG_OPTIONS
+};
 /// Time for the admission of a new primary.
 const ADMISSION_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -161,7 +169,11 @@ async fn open(host: u64, term: &Term) -> Result<(Service, Rc<Committer>, Shared)
         starts: shared.state.starts,
         ids: shared.ids(0),
         directory: log_directory(data, 0),
-        options: LOG_OPTIONS,
+        options: if world().has_pictures {
+            PICTURE_LOG_OPTIONS
+        } else {
+            LOG_OPTIONS
+        },
         closed: closed.and_then(|ends| ends.first().copied()),
         first_sequence: 0,
         disk,

@@ -27,6 +27,8 @@ pub(super) struct UnsealedBatch {
     generation: u64,
     offset: u32,
     buffer: AlignedBuf,
+    /// Length up to which further records join the batch.
+    target_bytes: usize,
     records: u32,
     /// Highest sequence before the batch.
     base: u64,
@@ -75,8 +77,7 @@ impl Log {
         if let Some(batch) = &state.building {
             let after = batch.buffer.len() + need;
             let room = batch.segment.bytes as usize - batch.offset as usize;
-            let target = self.options.batch_bytes.min(batch.buffer.capacity());
-            if after <= target && after.next_multiple_of(BLOCK_BYTES) <= room {
+            if after <= batch.target_bytes && after.next_multiple_of(BLOCK_BYTES) <= room {
                 return Ok(());
             }
         }
@@ -93,7 +94,14 @@ impl Log {
         } else {
             state.close_building();
         }
-        state.begin(whole, self.options.batch_bytes);
+        // Each batch costs a flush, so records that cannot be written yet gather in a long one.
+        let unfinished_count = state.next_batch - 1 - state.front;
+        let target_bytes = if unfinished_count < 2 * self.options.in_flight as u64 {
+            self.options.batch_bytes
+        } else {
+            self.options.backlog_bytes()
+        };
+        state.begin(whole, target_bytes);
         Ok(())
     }
 
@@ -180,11 +188,12 @@ impl Log {
 
     /// Returns true if another batch may be written while `in_flight` others are.
     ///
-    /// An open batch may still gain records, so it waits longer. A full one would gain nothing by waiting, and
+    /// A short batch may still gain records, so it waits longer. A full one does not, because
     /// a steady flow of replies keeps network and disk busy at the same time.
     fn may_write(&self, in_flight: usize) -> bool {
         let state = self.state.borrow();
-        if state.closed.is_empty() {
+        let is_short = |batch: &UnsealedBatch| batch.buffer.len() <= self.options.batch_bytes;
+        if state.closed.is_empty() && state.building.as_ref().is_none_or(is_short) {
             state.building.is_some() && in_flight < self.options.in_flight
         } else {
             in_flight < 2 * self.options.in_flight
@@ -259,6 +268,11 @@ impl State {
         self.lasts.get(&generation).copied().unwrap_or(self.sequence)
     }
 
+    /// Returns the length of the closed batches that wait to be written.
+    pub(super) fn closed_bytes(&self) -> usize {
+        self.closed.iter().map(|batch| batch.buffer.len()).sum()
+    }
+
     /// Returns the lengths of the segments in use.
     pub(super) fn used_segments(&self) -> impl Iterator<Item = u32> {
         let used = self.sealed.values().chain([&self.active]);
@@ -292,8 +306,10 @@ impl State {
         }
     }
 
-    fn begin(&mut self, whole: usize, target: usize) {
-        let mut buffer = AlignedBuf::with_capacity(whole.max(target));
+    fn begin(&mut self, whole: usize, target_bytes: usize) {
+        // Only memory of the same capacity is reused, so there are few capacities.
+        let capacity = whole.max(target_bytes).next_multiple_of(target_bytes / 2);
+        let mut buffer = AlignedBuf::with_capacity(capacity);
         buffer.resize_zeroed(BATCH_HEADER_BYTES);
         self.building = Some(UnsealedBatch {
             number: self.next_batch,
@@ -301,6 +317,7 @@ impl State {
             generation: self.generation,
             offset: self.end,
             buffer,
+            target_bytes,
             records: 0,
             base: self.sequence,
             last: self.sequence,

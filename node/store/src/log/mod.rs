@@ -24,7 +24,7 @@ use std::time::Instant;
 use self::group_commit::UnsealedBatch;
 use self::segments::Segment;
 use crate::disk::Disk;
-use crate::limits::BACKLOG_MAX_BATCHES;
+use crate::limits::BACKLOG_FACTOR;
 
 pub use self::change_reader::{ChangeCursor, LoggedChange};
 pub(crate) use self::notify::Notify;
@@ -83,7 +83,7 @@ pub struct LogOptions {
     pub segment_bytes: u32,
     /// Length of new segments while the log is small. The records of every append must fit.
     pub first_segment_bytes: u32,
-    /// Size at which a batch is closed.
+    /// Size at which a batch is closed, unless it has to wait for the disk anyway.
     pub batch_bytes: usize,
     /// Segments reserved for deletes, compaction and recovery, at least 2.
     ///
@@ -98,6 +98,11 @@ pub struct LogOptions {
 }
 
 impl LogOptions {
+    /// Returns the size to which a batch grows while it waits for the disk.
+    fn backlog_bytes(&self) -> usize {
+        BACKLOG_FACTOR * self.batch_bytes
+    }
+
     /// Returns the length of the next segment of a log that uses segments of `used_bytes`.
     ///
     /// An empty log thus takes little disk, and a large one has few files.
@@ -304,7 +309,7 @@ impl Log {
         }
     }
 
-    /// Waits until at most [`BACKLOG_MAX_BATCHES`] batches wait to be written.
+    /// Waits until the closed batches are shorter than [`LogOptions::backlog_bytes`] together.
     ///
     /// # Errors
     ///
@@ -315,7 +320,7 @@ impl Log {
                 if self.is_fenced() {
                     return Some(Err(LogError::Fenced));
                 }
-                (self.state.borrow().closed.len() < BACKLOG_MAX_BATCHES).then_some(Ok(()))
+                (self.state.borrow().closed_bytes() < self.options.backlog_bytes()).then_some(Ok(()))
             })
             .await
     }

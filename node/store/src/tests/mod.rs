@@ -35,6 +35,7 @@ mod client;
 mod copies;
 mod damage;
 mod events;
+mod flushes;
 mod group;
 mod history;
 mod idempotency;

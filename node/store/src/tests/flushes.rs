@@ -1,0 +1,104 @@
+//! Tests that pictures go to the log, share its flushes, and survive power cuts in its long batches.
+
+use filegrid_tree::{Command, NewFile, Precondition, Protocol, TreePath};
+use futures::future::join_all;
+
+use super::reader::read;
+use crate::disk::sim::{Faults, Random, SimDisk};
+use crate::kv::MemoryStore;
+use crate::limits::BATCH_TARGET_BYTES;
+use crate::log::LogOptions;
+use crate::simulation::life::{Life, OPTIONS, association};
+use crate::{ChecksumJob, sha256_of};
+
+const PICTURE_BYTES: usize = 300_000;
+
+fn open(disk: &SimDisk, rows: &MemoryStore) -> Life {
+    let options = LogOptions {
+        segment_bytes: 5 << 20,
+        first_segment_bytes: 5 << 20,
+        batch_bytes: BATCH_TARGET_BYTES,
+        ready_segments: 0,
+        ..OPTIONS
+    };
+    let mut life = Life::open_with(disk, rows, options).unwrap();
+    life.pool.run_until_stalled();
+    life
+}
+
+fn content(number: u64, length: usize) -> Vec<u8> {
+    Random::new(number).bytes(length)
+}
+
+/// Uploads files at the same time. Returns for each one if it was acknowledged.
+fn upload(life: &mut Life, count: u64, length: usize) -> Vec<bool> {
+    let store = life.store_of(association(0)).clone();
+    let upload = async |number| {
+        let (content, blobs) = store.small_content(content(number, length)).unwrap();
+        let file = NewFile {
+            path: TreePath::parse(&format!("/{number}")).unwrap(),
+            content,
+            base: Precondition::Any,
+            mtime: None,
+        };
+        let command = Command::Publish {
+            files: vec![file],
+            make_parents: false,
+        };
+        let published = store.commit(association(0), Protocol::Api, command, blobs, Vec::new());
+        published.await.is_ok()
+    };
+    life.pool.run_until(join_all((0..count).map(upload)))
+}
+
+#[test]
+fn waiting_uploads_share_their_flushes() {
+    // Four short batches keep the disk busy, and the other uploads fit into two long ones.
+    for (count, length, flushes) in [(1, PICTURE_BYTES, 1), (16, PICTURE_BYTES, 6), (48, 100_000, 6)] {
+        let disk = SimDisk::new(1, Faults::default());
+        let mut life = open(&disk, &MemoryStore::default());
+        let before = disk.operations();
+        assert!(!upload(&mut life, count, length).contains(&false));
+        // Each operation is a durable write of the log.
+        assert_eq!(disk.operations() - before, flushes, "{count} of {length} bytes");
+    }
+}
+
+#[test]
+fn a_power_cut_leaves_pictures_whole_or_unacknowledged() {
+    for seed in 0..14 {
+        let disk = SimDisk::new(seed, Faults::default());
+        let mut life = open(&disk, &MemoryStore::default());
+        disk.set_faults(Faults {
+            crash_at: Some(1 + seed % 7),
+            ..Faults::default()
+        });
+        let acknowledged = upload(&mut life, 16, PICTURE_BYTES);
+        drop(life);
+        let mut life = open(&disk.power_cycle(Faults::default()), &MemoryStore::default());
+        let store = life.store_of(association(0)).clone();
+        for (number, is_acknowledged) in (0..).zip(acknowledged) {
+            let found = life
+                .pool
+                .run_until(read(&store, association(0), &format!("/{number}")));
+            let is_right = found
+                .unwrap()
+                .map_or(!is_acknowledged, |bytes| bytes == content(number, PICTURE_BYTES));
+            assert!(is_right, "seed {seed}, picture {number}");
+        }
+    }
+}
+
+#[test]
+fn the_job_hashes_all_blobs_of_a_picture() {
+    let mut life = open(&SimDisk::new(1, Faults::default()), &MemoryStore::default());
+    upload(&mut life, 1, PICTURE_BYTES);
+    let store = life.store_of(association(0)).clone();
+    life.pool
+        .run_until(store.hash_some_files(&mut ChecksumJob::default()))
+        .unwrap();
+    let file = store
+        .open(association(0), &TreePath::parse("/0").unwrap())
+        .unwrap();
+    assert_eq!(file.row.sha256, Some(sha256_of(&content(0, PICTURE_BYTES))));
+}
