@@ -14,6 +14,7 @@ use filegrid_common::registry::{
 use filegrid_tree::{AssociationId, Protocol, TreePath};
 use uuid::Uuid;
 
+use super::hash_pool::HashQueue;
 use super::login::{Attempt, Login};
 use super::own_uploads::OwnUploads;
 use super::principal::partial_view;
@@ -131,7 +132,7 @@ impl Login {
     /// - [`Error::Unauthorized`] for a disabled or expired account.
     /// - [`Error::Unauthorized`] for a wrong name, password, network or protocol (equally slow).
     /// - [`Error::TooManyRequests`] after too many failed logins.
-    /// - [`Error::Unavailable`] if too many logins are waiting or the node is cut off from the cluster.
+    /// - [`Error::Unavailable`] if too many HTTP logins are waiting or the node is cut off from the cluster.
     pub async fn account(
         &self,
         login: &str,
@@ -177,10 +178,14 @@ impl Login {
         }
         // Logins with unknown names must not fill the queue of the association that they name.
         let known = association.filter(|_| found.is_some());
+        let party = known.map_or_else(|| Party::Network(network(peer)), Party::Association);
         let attempt = Attempt {
             peer,
             name: &name,
-            party: known.map_or_else(|| Party::Network(network(peer)), Party::Association),
+            queue: match protocol {
+                Protocol::Ftp | Protocol::Ftps | Protocol::Sftp | Protocol::Scp => HashQueue::Sessions(party),
+                Protocol::Api | Protocol::Web | Protocol::WebDav => HashQueue::Requests(party),
+            },
         };
         let hash = found
             .as_ref()
@@ -243,7 +248,7 @@ impl Login {
         let attempt = Attempt {
             peer,
             name: &format!("account/{}@{}", account.username, account.association),
-            party: Party::Association(account.association),
+            queue: HashQueue::Requests(Party::Association(account.association)),
         };
         if password.len() <= PASSWORD_MAX_BYTES && self.check(attempt, password, hash).await? {
             return Ok(());

@@ -3,7 +3,7 @@
 //! Each party has its own queue, and the queues are served in turn. So a party with a thousand logins delays
 //! only itself.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,10 +15,19 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// Thread pool with a bounded queue for each party.
+/// Queue in which a job waits. A party has one of each kind, so its devices do not lock its people out.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum HashQueue {
+    /// HTTP requests, which are refused if too many wait.
+    Requests(Party),
+    /// Logins by FTP and SSH, whose clients rarely retry. The connection limits bound their number.
+    Sessions(Party),
+}
+
+/// Thread pool with separate queues for each party.
 pub(super) struct HashPool {
     queues: Arc<Queues>,
-    /// Maximum number of waiting jobs of a party.
+    /// Maximum number of waiting requests of a party.
     waiting_max: usize,
 }
 
@@ -38,43 +47,83 @@ struct Waiting {
     /// the time.
     was_network: bool,
     is_closed: bool,
+    /// Number of the latest job.
+    last_number: u64,
 }
 
 /// Queues of several parties, served in turn.
 #[derive(Default)]
 struct Turns {
-    jobs: HashMap<Party, VecDeque<Job>>,
-    /// Parties with waiting jobs, the next one first.
-    order: VecDeque<Party>,
+    jobs: HashMap<HashQueue, BTreeMap<u64, Job>>,
+    /// Queues with waiting jobs, the next one first.
+    order: VecDeque<HashQueue>,
 }
 
 impl Turns {
-    fn push(&mut self, party: Party, job: Job, waiting_max: usize) -> bool {
-        let jobs = self.jobs.entry(party).or_default();
-        if jobs.len() >= waiting_max {
-            return false;
-        }
+    fn pop(&mut self) -> Option<Job> {
+        let queue = self.order.pop_front()?;
+        let jobs = self.jobs.get_mut(&queue)?;
+        let (_, job) = jobs.pop_first()?;
         if jobs.is_empty() {
-            self.order.push_back(party);
+            self.jobs.remove(&queue);
+        } else {
+            self.order.push_back(queue);
         }
-        jobs.push_back(job);
-        true
+        Some(job)
     }
 
-    fn pop(&mut self) -> Option<Job> {
-        let party = self.order.pop_front()?;
-        let jobs = self.jobs.get_mut(&party)?;
-        let job = jobs.pop_front();
+    fn remove(&mut self, queue: HashQueue, number: u64) {
+        let Some(jobs) = self.jobs.get_mut(&queue) else {
+            return;
+        };
+        jobs.remove(&number);
         if jobs.is_empty() {
-            self.jobs.remove(&party);
-        } else {
-            self.order.push_back(party);
+            self.jobs.remove(&queue);
+            self.order.retain(|other| *other != queue);
         }
-        job
+    }
+}
+
+/// Place of a job in its queue. Dropping it removes the job, so a client that has left costs no hash.
+struct Place<'q> {
+    queues: &'q Queues,
+    queue: HashQueue,
+    number: u64,
+}
+
+impl Drop for Place<'_> {
+    fn drop(&mut self) {
+        self.queues
+            .waiting()
+            .turns(self.queue)
+            .remove(self.queue, self.number);
     }
 }
 
 impl Waiting {
+    fn turns(&mut self, queue: HashQueue) -> &mut Turns {
+        let (HashQueue::Requests(party) | HashQueue::Sessions(party)) = queue;
+        match party {
+            Party::Association(_) => &mut self.associations,
+            Party::Network(_) => &mut self.networks,
+        }
+    }
+
+    /// Queues a job and returns its number; `None` if the queue is full.
+    fn push(&mut self, queue: HashQueue, job: Job, requests_max: usize) -> Option<u64> {
+        self.last_number += 1;
+        let (number, turns) = (self.last_number, self.turns(queue));
+        let count = turns.jobs.get(&queue).map_or(0, BTreeMap::len);
+        if matches!(queue, HashQueue::Requests(_)) && count >= requests_max {
+            return None;
+        }
+        if count == 0 {
+            turns.order.push_back(queue);
+        }
+        turns.jobs.entry(queue).or_default().insert(number, job);
+        Some(number)
+    }
+
     fn pop(&mut self) -> Option<Job> {
         let (first, second) = if self.was_network {
             (&mut self.associations, &mut self.networks)
@@ -129,41 +178,33 @@ impl HashPool {
     ///
     /// # Errors
     ///
-    /// [`Error::Unavailable`] if the party has too many waiting jobs.
+    /// [`Error::Unavailable`] if the party has too many waiting requests.
     pub(super) async fn run<T: Send + 'static>(
         &self,
-        party: Party,
+        queue: HashQueue,
         job: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Error> {
         let (done, result) = oneshot::channel();
         let job = Box::new(move || {
-            // Skips the job if its client has disconnected.
-            if !done.is_canceled() {
-                let _ = done.send(job());
-            }
+            // The client may have left since the job began.
+            let _ = done.send(job());
         });
-        if !self.queue(party, job) {
+        let queues = &*self.queues;
+        let Some(number) = queues.waiting().push(queue, job, self.waiting_max) else {
             return Err(Error::Unavailable {
                 detail: "too many logins or changes of accounts at once".to_owned(),
                 retry_after: Duration::from_secs(1),
             });
-        }
+        };
+        let _place = Place {
+            queues,
+            queue,
+            number,
+        };
+        queues.changed.notify_one();
         result
             .await
             .map_err(|_| Error::Internal("cannot hash a password: the thread has panicked".to_owned()))
-    }
-
-    /// Queues a job. Returns false if the party has too many waiting jobs.
-    fn queue(&self, party: Party, job: Job) -> bool {
-        let mut waiting = self.queues.waiting();
-        let turns = match party {
-            Party::Association(_) => &mut waiting.associations,
-            Party::Network(_) => &mut waiting.networks,
-        };
-        let is_queued = turns.push(party, job, self.waiting_max);
-        drop(waiting);
-        self.queues.changed.notify_one();
-        is_queued
     }
 }
 
@@ -190,15 +231,17 @@ mod tests {
             let done = done.clone();
             Box::new(move || done.send(name).unwrap())
         };
-        let association = |number| Party::Association(AssociationId::from_u128(number));
-        let network = |last| Party::Network(IpAddr::from([192, 0, 2, last]));
+        let association = |number| HashQueue::Requests(Party::Association(AssociationId::from_u128(number)));
+        let network = |last| HashQueue::Sessions(Party::Network(IpAddr::from([192, 0, 2, last])));
         for _ in 0..3 {
-            assert!(waiting.associations.push(association(1), job("busy"), 3));
+            waiting.push(association(1), job("busy"), 3).unwrap();
         }
-        assert!(!waiting.associations.push(association(1), job("refused"), 3));
-        assert!(waiting.associations.push(association(2), job("other"), 3));
+        assert_eq!(waiting.push(association(1), job("refused"), 3), None);
+        let gone = waiting.push(association(3), job("gone"), 3).unwrap();
+        waiting.push(association(2), job("other"), 3).unwrap();
+        waiting.associations.remove(association(3), gone);
         for last in 0..3 {
-            assert!(waiting.networks.push(network(last), job("stranger"), 3));
+            waiting.push(network(last), job("stranger"), 0).unwrap();
         }
         while let Some(job) = waiting.pop() {
             job();

@@ -11,6 +11,7 @@ use filegrid_common::registry::{Account, RegistryCommand};
 use filegrid_tree::AssociationId;
 use parking_lot::{Mutex, MutexGuard};
 
+use super::hash_pool::HashQueue;
 use super::login::Login;
 
 /// Changes of the registry that the background job has not yet submitted, by association and account.
@@ -36,7 +37,8 @@ impl Login {
             return;
         }
         let hash = move || credentials::hash(&password);
-        if let Ok(Ok(new)) = self.pool.run(Party::Association(account.association), hash).await {
+        let queue = HashQueue::Requests(Party::Association(account.association));
+        if let Ok(Ok(new)) = self.pool.run(queue, hash).await {
             let replace = RegistryCommand::ReplacePasswordHash {
                 association: account.association,
                 id: account.id,

@@ -17,7 +17,7 @@ use uuid::Uuid;
 
 use super::AccountPrincipal;
 use super::account::log_forbidden;
-use super::hash_pool::HashPool;
+use super::hash_pool::{HashPool, HashQueue};
 use super::imported_passwords::NewHashes;
 use super::jwt;
 use super::login_history::RepeatedLogins;
@@ -53,8 +53,8 @@ pub(super) struct Attempt<'a> {
     pub(super) peer: IpAddr,
     /// Normalised login name, known or not. Failures are counted by it.
     pub(super) name: &'a str,
-    /// Party in whose queue the hash waits.
-    pub(super) party: Party,
+    /// Queue in which the hash waits.
+    pub(super) queue: HashQueue,
 }
 
 /// New token, as clients receive it.
@@ -162,7 +162,7 @@ impl Login {
         let attempt = Attempt {
             peer,
             name: &format!("{association}/{}{suffix}", credentials.access_key),
-            party: Party::Association(association),
+            queue: HashQueue::Requests(Party::Association(association)),
         };
         let hash = user
             .map_or(credentials::NO_KEY_HASH, |user| &user.secret_hash)
@@ -298,7 +298,7 @@ impl Login {
             peer,
             name: &format!("share/{share}"),
             // Strangers with the link must not delay the logins of its association.
-            party: Party::Network(network(peer)),
+            queue: HashQueue::Requests(Party::Network(network(peer))),
         };
         if password.len() <= PASSWORD_MAX_BYTES && self.check(attempt, password, hash).await? {
             return Ok(());
@@ -323,21 +323,24 @@ impl Login {
             return Ok(true);
         }
         let guess = self.throttle.admit(attempt.peer, attempt.name).await?;
+        if is_fast {
+            guess.failed();
+            return Ok(false);
+        }
         let (confirmed, peer) = (Arc::clone(&self.confirmed), attempt.peer);
+        // The job counts the result, or a client could guess for free by leaving during the hash.
         let verify = move || {
-            let is_right = credentials::verify(&secret, &hash);
+            // A login further ahead in the queue may have had the same password.
+            let is_right = confirmed.contains(peer, &secret, &hash) || credentials::verify(&secret, &hash);
             if is_right {
                 confirmed.insert(peer, &secret, &hash);
+                guess.succeeded();
+            } else {
+                guess.failed();
             }
             is_right
         };
-        let is_right = !is_fast && self.pool.run(attempt.party, verify).await?;
-        if is_right {
-            guess.succeeded();
-        } else {
-            guess.failed();
-        }
-        Ok(is_right)
+        self.pool.run(attempt.queue, verify).await
     }
 
     /// Returns the throttle for failed logins.

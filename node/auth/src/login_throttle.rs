@@ -5,6 +5,7 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::net::{IpAddr, Ipv6Addr};
+use std::sync::Arc;
 
 use aws_lc_rs::digest;
 use filegrid_base::client_network::network;
@@ -42,8 +43,8 @@ struct Open {
 }
 
 /// Running login. If it is dropped without a result, it counts neither as failed nor as successful.
-pub(super) struct LoginAttempt<'a> {
-    guesses: &'a LoginThrottle,
+pub(super) struct LoginAttempt {
+    guesses: Arc<LoginThrottle>,
     at: At,
 }
 
@@ -56,13 +57,16 @@ impl LoginThrottle {
     /// # Errors
     ///
     /// [`Error::TooManyRequests`] if the address has failed too often and must try again later.
-    pub(super) async fn admit(&self, peer: IpAddr, key: &str) -> Result<LoginAttempt<'_>, Error> {
+    pub(super) async fn admit(self: &Arc<Self>, peer: IpAddr, key: &str) -> Result<LoginAttempt, Error> {
         let at = (network(peer), hash(key));
         while let Some(turn) = self.try_admit(at)? {
             // An error means that the login in front was dropped, which frees its slot too.
             let _ = turn.await;
         }
-        Ok(LoginAttempt { guesses: self, at })
+        Ok(LoginAttempt {
+            guesses: Arc::clone(self),
+            at,
+        })
     }
 
     /// Starts an attempt, or returns a receiver that resolves when another one has ended.
@@ -132,7 +136,7 @@ impl Inner {
     }
 }
 
-impl LoginAttempt<'_> {
+impl LoginAttempt {
     /// Counts the login as failed.
     pub(super) fn failed(self) {
         let now_s = clock::now_s();
@@ -151,7 +155,7 @@ impl LoginAttempt<'_> {
     }
 }
 
-impl Drop for LoginAttempt<'_> {
+impl Drop for LoginAttempt {
     fn drop(&mut self) {
         let mut inner = self.guesses.inner.lock();
         let Some(open) = inner.open.get_mut(&self.at) else {
@@ -190,14 +194,14 @@ mod tests {
 
     use super::*;
 
-    fn ready<'a>(guesses: &'a LoginThrottle, peer: &str, key: &str) -> Result<LoginAttempt<'a>, Error> {
+    fn ready(guesses: &Arc<LoginThrottle>, peer: &str, key: &str) -> Result<LoginAttempt, Error> {
         let admitted = guesses.admit(peer.parse().unwrap(), key).now_or_never();
         admitted.expect("the attempt must not wait")
     }
 
     #[test]
     fn an_ipv6_client_has_one_address_and_a_key_is_slowed_for_it_alone() {
-        let guesses = LoginThrottle::default();
+        let guesses = Arc::<LoginThrottle>::default();
         for host in 0..6 {
             ready(&guesses, &format!("2001:db8::{host}"), "key")
                 .unwrap()
@@ -218,7 +222,7 @@ mod tests {
 
     #[test]
     fn no_more_are_decided_at_once_than_there_are_failures_left() {
-        let guesses = LoginThrottle::default();
+        let guesses = Arc::<LoginThrottle>::default();
         futures::executor::block_on(async {
             let mut open = Vec::new();
             for _ in 0..5 {
@@ -253,7 +257,7 @@ mod tests {
 
     #[test]
     fn what_one_node_sees_counts_at_another_and_memory_is_bounded() {
-        let (here, there) = (LoginThrottle::default(), LoginThrottle::default());
+        let (here, there) = (Arc::<LoginThrottle>::default(), Arc::<LoginThrottle>::default());
         ready(&here, "192.0.2.1", "before").unwrap().failed();
         here.collect_results();
         for _ in 0..6 {

@@ -14,7 +14,7 @@ use filegrid_tree::AssociationId;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 
-use super::hash_pool::HashPool;
+use super::hash_pool::{HashPool, HashQueue};
 use super::registry_cache::RegistryCache;
 use super::secret_box::SecretBox;
 use super::{ConsoleUser, operator_token, signing_keys};
@@ -188,7 +188,8 @@ impl RegistryWriter {
     /// If hashing fails or too many passwords of the association are waiting.
     pub async fn hash(&self, association: AssociationId, password: String) -> Result<String, Error> {
         let hash = move || credentials::hash(&password);
-        let hashed = self.pool.run(Party::Association(association), hash).await?;
+        let queue = HashQueue::Requests(Party::Association(association));
+        let hashed = self.pool.run(queue, hash).await?;
         hashed.map_err(Error::Internal)
     }
 

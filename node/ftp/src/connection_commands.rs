@@ -1,13 +1,15 @@
 //! Commands that set up a session and its connections: PASS, AUTH, PASV, EPSV, PORT, EPRT and STAT.
 
 use std::net::{IpAddr, SocketAddr};
+use std::pin::pin;
 use std::time::Duration;
 
 use filegrid_auth::{AccountPrincipal, LoginAttempt, LoginMethod, LoginName};
 use filegrid_base::error::Error;
-use filegrid_base::uring;
+use filegrid_base::{clock, uring};
 use filegrid_files::limits::{LOGIN_FAILURE_DELAY_MS, LOGIN_FAILURES_MAX_COUNT};
 use filegrid_net::Connection;
+use futures::future::{Either, select};
 
 use super::command::Epsv;
 use super::control_connection::ControlConnection;
@@ -15,17 +17,34 @@ use super::data_address::six_numbers;
 use super::data_connection::DataMode;
 use super::reply::FtpReply;
 use super::session::{CommandResult, Session, secure};
+use crate::limits::FTP_LOGIN_GRACE;
 
 impl Session {
     /// Executes PASS.
     pub(super) async fn pass(&mut self, password: String) -> CommandResult {
         let name = self.state.pending_username().unwrap_or_default().to_owned();
         self.attempted_user = Some(name.clone());
-        let answer = self
-            .ftp
-            .login
-            .account(&name, password, self.ends.peer, self.protocol())
-            .await;
+        let answer = {
+            let check = self
+                .ftp
+                .login
+                .account(&name, password, self.ends.peer, self.protocol());
+            let given_up = async {
+                uring::sleep(FTP_LOGIN_GRACE).await;
+                let waited = clock::monotonic().duration_since(self.since);
+                let timeout = uring::sleep(self.ftp.settings.login_timeout.saturating_sub(waited));
+                match select(pin!(timeout), pin!(self.control.wait_until_abandoned())).await {
+                    Either::Left(_) => FtpReply::new(421, "Too many logins at once; try again later")
+                        .and_close()
+                        .into(),
+                    Either::Right(_) => CommandResult::Disconnect,
+                }
+            };
+            match select(pin!(check), pin!(given_up)).await {
+                Either::Left((answer, _)) => answer,
+                Either::Right((result, _)) => return result,
+            }
+        };
         let attempt = LoginAttempt {
             name: LoginName::Account(&name),
             method: LoginMethod::Password,

@@ -128,6 +128,11 @@ impl ControlConnection {
         Ok(())
     }
 
+    /// Waits until the peer is gone, or has finished sending and left no command to execute.
+    pub(super) async fn wait_until_abandoned(&mut self) {
+        while !(self.ended && self.queue.is_empty()) && self.look_ahead().await.is_ok() {}
+    }
+
     /// Returns true if a queued line matches.
     pub(super) fn has(&self, wanted: impl Fn(&LineEvent) -> bool) -> bool {
         self.queue.iter().any(|(event, _)| wanted(event))

@@ -21,6 +21,10 @@ pub(crate) const FTP_PORT_TRIES_MAX_COUNT: usize = 5;
 /// Pause between attempts to find a free passive port.
 pub(crate) const FTP_PORT_RETRY_MS: u64 = 20;
 
+/// Wait for a password check after which a client that has finished sending counts as gone.
+///
+/// A script may close its sending direction after `PASS`, and still read the reply.
+pub(crate) const FTP_LOGIN_GRACE: Duration = Duration::from_secs(1);
 /// Names that `STOU` tries.
 pub(crate) const FTP_UNIQUE_TRIES_MAX_COUNT: usize = 1000;
 /// Longest time between the closing of the control and data connections of a killed FTP client.

@@ -77,19 +77,23 @@ pub(crate) const SFTP_REPLIES_JOINED_BYTES: usize = 16 << 10;
 ///
 /// That is more than the acknowledgements of queued writes.
 pub(crate) const SFTP_REPLIES_DISCARDED_MAX_BYTES: usize = 64 << 10;
-/// SSH connections before login: each may cost a key exchange.
-pub(crate) const SFTP_STARTS_MAX_COUNT: usize = 256;
+/// SSH connections before login: each may cost a key exchange. A thousand devices can start together.
+pub(crate) const SFTP_STARTS_MAX_COUNT: usize = 1024;
 /// SSH connections before login from one address (IPv6: /64), so that others can connect too.
 ///
 /// Further ones wait.
-pub(crate) const SFTP_STARTS_PER_ADDRESS_MAX_COUNT: usize = SFTP_STARTS_MAX_COUNT / 8;
+pub(crate) const SFTP_STARTS_PER_ADDRESS_MAX_COUNT: usize = 32;
 /// SSH connections before login from one network: more than one address can take. Further ones wait.
 pub(crate) const SFTP_STARTS_PER_NETWORK_MAX_COUNT: usize = 2 * SFTP_STARTS_PER_ADDRESS_MAX_COUNT;
 /// SSH connections that wait for their turn to log in: each holds a file descriptor.
 pub(crate) const SFTP_WAITING_MAX_COUNT: usize = 1024;
 /// Waiting SSH connections of one address, so that 256 workers can start together.
 pub(crate) const SFTP_WAITING_PER_ADDRESS_MAX_COUNT: usize = 256 - SFTP_STARTS_PER_ADDRESS_MAX_COUNT;
-/// Interval at which a waiting connection looks for room while the node has [`SFTP_STARTS_MAX_COUNT`].
+/// SSH connections that have sent a password and passed their turn on: about a minute of hashes.
+pub(crate) const SFTP_PASSWORDS_MAX_COUNT: usize = 4096;
+/// Such connections of one address. Further ones keep their turn.
+pub(crate) const SFTP_PASSWORDS_PER_ADDRESS_MAX_COUNT: usize = 256;
+/// Interval at which a waiting connection looks for room, or for the end of its client.
 pub(crate) const SFTP_WAITING_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Timeout for the identification string and the key exchange of an SSH connection.
 pub(crate) const SSH_KEY_EXCHANGE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -65,9 +65,14 @@ impl OpenConnection {
         self.is_logging_in.load(Ordering::Relaxed)
     }
 
+    /// Passes the turn on to another connection before login.
+    pub(super) fn end_turn(&self) {
+        drop(self.start().take());
+    }
+
     /// Records a successful login.
     pub(super) fn logged_in(&self, account: AccountPrincipal) {
-        drop(self.start().take());
+        self.end_turn();
         self.flow.touch();
         *self.account.lock() = Some(account);
     }
@@ -115,7 +120,7 @@ impl Connections {
         };
         let chosen = all.iter().enumerate().max_by_key(weight);
         if let Some((_, live)) = chosen {
-            drop(live.start().take());
+            live.end_turn();
             live.flow.cut();
         }
         chosen.is_some()

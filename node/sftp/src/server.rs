@@ -37,9 +37,10 @@ use super::service::{SessionQueues, SessionStart};
 use super::throttled_stream::ThrottledStream;
 use super::{relay, unix_socket};
 use crate::limits::{
-    SFTP_AUTH_TRIES_MAX_COUNT, SFTP_CHANNEL_PACKET_BYTES, SFTP_KEEPALIVES_MAX_COUNT, SFTP_STARTS_MAX_COUNT,
-    SFTP_WINDOW_BYTES, SSH_IDENTIFICATION_MAX_BYTES, SSH_KEY_EXCHANGE_TIMEOUT, SSH_OUTPUT_MESSAGES_MAX_COUNT,
-    SSH_REKEY_BYTES, SSH_REKEY_INTERVAL,
+    SFTP_AUTH_TRIES_MAX_COUNT, SFTP_CHANNEL_PACKET_BYTES, SFTP_KEEPALIVES_MAX_COUNT,
+    SFTP_PASSWORDS_MAX_COUNT, SFTP_PASSWORDS_PER_ADDRESS_MAX_COUNT, SFTP_STARTS_MAX_COUNT, SFTP_WINDOW_BYTES,
+    SSH_IDENTIFICATION_MAX_BYTES, SSH_KEY_EXCHANGE_TIMEOUT, SSH_OUTPUT_MESSAGES_MAX_COUNT, SSH_REKEY_BYTES,
+    SSH_REKEY_INTERVAL,
 };
 
 /// Supported authentication methods.
@@ -96,6 +97,8 @@ pub(super) struct Shared {
     pub(super) admission: Arc<ConnectionLimiter>,
     pub(super) connections: Connections,
     turns: LoginTurns,
+    /// Places of the connections that have sent a password, and are not logged in.
+    pub(super) password_places: Arc<ConnectionLimiter>,
     config: Arc<russh::server::Config>,
     pub(super) settings: SftpSettings,
     gate: SharedGate,
@@ -221,6 +224,10 @@ impl Server {
             admission: parts.admission,
             connections: Connections::default(),
             turns: LoginTurns::new(),
+            password_places: ConnectionLimiter::new(
+                SFTP_PASSWORDS_MAX_COUNT,
+                SFTP_PASSWORDS_PER_ADDRESS_MAX_COUNT,
+            ),
             settings: parts.settings,
             gate: parts.gate,
             shards: parts.shards,
@@ -403,13 +410,20 @@ async fn serve(
     _permit: ConnectionPermit,
     (flow, live): (Arc<Flow>, Arc<OpenConnection>),
 ) {
+    let watched = stream.try_clone().and_then(TcpStream::from_std).ok();
     let Ok(stream) = TcpStream::from_std(stream) else {
         return;
     };
     // An idle session may have left this thread on the core of a shard.
     core_sharing::leave();
     let ip = peer.ip().to_canonical();
-    let handler = Connection::new(Arc::clone(&shared), ip, Arc::clone(&flow), Arc::clone(&live));
+    let handler = Connection::new(
+        Arc::clone(&shared),
+        ip,
+        Arc::clone(&flow),
+        Arc::clone(&live),
+        watched,
+    );
     let started = tokio::time::Instant::now();
     let deadline = started + shared.settings.login_timeout;
     let greeted = deadline.min(started + SSH_KEY_EXCHANGE_TIMEOUT);

@@ -144,7 +144,7 @@ pub struct RawConfig {
     pub key_rotation_days: u64,
     /// Number of threads that check passwords.
     pub login_threads: u32,
-    /// Maximum number of logins of an association that wait for these threads.
+    /// Maximum number of HTTP logins of an association that wait for these threads.
     pub logins_waiting_max: u32,
     /// Origins of web pages that may call the API; `*` allows all.
     pub cors_origins: Vec<String>,
@@ -260,7 +260,7 @@ impl Default for RawConfig {
             events_max_mib: 1024,
             token_lifetime_s: 900,
             key_rotation_days: 30,
-            login_threads: 2,
+            login_threads: 0,
             logins_waiting_max: 64,
             cors_origins: Vec::new(),
             trusted_proxies: Vec::new(),

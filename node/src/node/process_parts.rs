@@ -174,10 +174,15 @@ fn start_login(
     secrets: &Arc<SecretBox>,
 ) -> Result<Arc<Login>, String> {
     let raw = &config.raw;
+    let threads = match raw.login_threads {
+        // Each running hash takes 19 MiB, and transfers need cores too.
+        0 => usize::from(config.shards / 2).clamp(2, 16),
+        threads => threads as usize,
+    };
     Login::start(
         Arc::clone(registry),
         Arc::clone(secrets),
-        raw.login_threads as usize,
+        threads,
         raw.logins_waiting_max as usize,
         raw.token_lifetime_s,
     )

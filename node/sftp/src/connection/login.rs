@@ -6,12 +6,15 @@ use filegrid_base::error::Error;
 use filegrid_base::metrics::ClientProtocol;
 use filegrid_files::limits::LOGIN_FAILURES_MAX_COUNT;
 use filegrid_tree::Protocol;
+use futures::FutureExt as _;
 use russh::keys::{Algorithm, HashAlg, PublicKey};
 use russh::server::Auth;
 use russh::{MethodKind, MethodSet};
+use tokio::io::Interest;
 
 use super::{Connection, ConnectionError};
 use crate::certificate::is_accepted;
+use crate::limits::SFTP_WAITING_POLL_INTERVAL;
 
 /// Reason of a failed login with a key that the account does not have.
 pub(super) const UNKNOWN_KEY: &str = "the name or the public key is not valid";
@@ -37,21 +40,42 @@ impl Connection {
     }
 
     /// Accepts a login, and writes it to the access log.
-    fn accept(&self, account: AccountPrincipal, login: &Operation) -> Auth {
+    fn accept(&mut self, account: AccountPrincipal, login: &Operation) -> Auth {
         self.log.write(ClientProtocol::Sftp, &account, login, None, None);
         self.live.logged_in(account);
+        (self.watched, self.password_place) = (None, None);
         Auth::Accept
+    }
+
+    /// Returns true if the client has disconnected, or the node has cut the connection.
+    fn is_abandoned(&self) -> bool {
+        let state = self
+            .watched
+            .as_ref()
+            .and_then(|socket| socket.ready(Interest::READABLE).now_or_never()?.ok());
+        self.flow.is_cut() || state.is_some_and(|state| state.is_read_closed())
     }
 
     pub(super) async fn password(&mut self, user: &str, password: &str) -> Result<Auth, ConnectionError> {
         self.live.note_login();
         let operation = Operation::new("login", &[]);
-        let result = self
-            .shared
-            .login
-            .account(user, password.to_owned(), self.log.client, Protocol::Sftp)
-            .await
-            .and_then(|account| self.check_key_first(account));
+        // The wait for the hashes of one association must not delay the key exchanges of others.
+        if self.password_place.is_none()
+            && let Some(place) = self.shared.password_places.admit(self.log.client)
+        {
+            self.password_place = Some(place);
+            self.live.end_turn();
+        }
+        let login = &self.shared.login;
+        let mut check = Box::pin(login.account(user, password.to_owned(), self.log.client, Protocol::Sftp));
+        let result = loop {
+            match tokio::time::timeout(SFTP_WAITING_POLL_INTERVAL, &mut check).await {
+                Ok(result) => break result.and_then(|account| self.check_key_first(account)),
+                Err(_) if self.is_abandoned() => return Err(ConnectionError::Abandoned),
+                Err(_) => {}
+            }
+        };
+        drop(check);
         let is_wrong = matches!(result, Err(Error::Unauthorized(_)));
         // JSch answers the prompt with nothing if it has only a key, whose refusal is the cause.
         if is_wrong && password.is_empty() && self.refused_key.is_some() {

@@ -14,11 +14,13 @@ use filegrid_base::access_log::RequestId;
 use filegrid_base::clock;
 use filegrid_common::registry::Account;
 use filegrid_common::tasks;
+use filegrid_net::ConnectionPermit;
 use russh::keys::{Certificate, PublicKey};
 use russh::server::{
     Auth, ChannelOpenHandle, Handler, Msg, PublicKeyOffer, Response, Session, VerifiedPublicKey,
 };
 use russh::{Channel, ChannelId, ChannelOpenFailure, ChannelWriteHalf, Disconnect, Pty};
+use tokio::net::TcpStream;
 use tokio::sync::watch;
 
 use self::login::{RefusedKey, UNKNOWN_KEY};
@@ -58,6 +60,10 @@ pub(super) struct Connection {
     /// Number of sessions that are not over.
     running: Arc<AtomicUsize>,
     failures: u32,
+    /// Second descriptor of the socket, until the login: russh does not read while a password waits.
+    watched: Option<TcpStream>,
+    /// Place that replaces the turn of the connection, from its first password until the login.
+    password_place: Option<ConnectionPermit>,
 }
 
 /// Session on a channel.
@@ -82,10 +88,18 @@ pub(super) enum ConnectionError {
     Flooded,
     #[error("too many failed logins")]
     Guessing,
+    #[error("the client left, or the login timed out, before the password was checked")]
+    Abandoned,
 }
 
 impl Connection {
-    pub(super) fn new(shared: Arc<Shared>, peer: IpAddr, flow: Arc<Flow>, live: Arc<OpenConnection>) -> Self {
+    pub(super) fn new(
+        shared: Arc<Shared>,
+        peer: IpAddr,
+        flow: Arc<Flow>,
+        live: Arc<OpenConnection>,
+        watched: Option<TcpStream>,
+    ) -> Self {
         let log = SessionLog {
             id: RequestId::new(),
             client: peer,
@@ -101,6 +115,8 @@ impl Connection {
             channels: HashMap::new(),
             running: Arc::default(),
             failures: 0,
+            watched,
+            password_place: None,
         }
     }
 
