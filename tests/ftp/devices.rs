@@ -4,7 +4,7 @@ use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpStream};
 use std::time::Duration;
 
-use filegrid_harness::ftp::{Ftp, NAME, account, server};
+use filegrid_harness::ftp::{Ftp, NAME, PASSWORD, account, server, server_with};
 use filegrid_harness::signal::SuspendedProcess;
 use filegrid_harness::wire::Wire;
 use filegrid_harness::{Server, poll, random_bytes};
@@ -41,6 +41,50 @@ fn a_client_that_is_killed_replaces_no_file() {
         let mut ftp = Ftp::login(&server);
         assert_eq!(ftp.expect("SIZE report.csv", 213), "213 4\r\n");
         assert_eq!(ftp.download("RETR report.csv"), b"good");
+    }
+}
+
+#[test]
+fn a_late_node_does_not_take_a_killed_upload_for_a_short_one() {
+    let server = server();
+    server.put("/report.csv", b"good");
+    let mut ftp = Ftp::login(&server);
+    let mut data = ftp.passive();
+    let suspended = SuspendedProcess::begin(&server);
+    ftp.send(b"STOR report.csv\r\n");
+    data.write_all(b"half").unwrap();
+    wait_a_moment();
+    drop((ftp, data));
+    drop(suspended);
+    server.wait_for_log("PublishUnconfirmed");
+    assert_eq!(server.get("/report.csv").text(), "good");
+}
+
+#[test]
+fn a_late_node_publishes_an_upload_that_ended_before_its_client_left() {
+    let server = server();
+    let mut ftp = Ftp::login(&server);
+    let mut data = ftp.begin("STOR picture");
+    data.write_all(b"whole").unwrap();
+    wait_a_moment();
+    let suspended = SuspendedProcess::begin(&server);
+    drop(data);
+    wait_a_moment();
+    drop(ftp);
+    drop(suspended);
+    poll(|| server.get("/picture").body == b"whole");
+}
+
+#[test]
+fn devices_that_log_in_together_wait_for_their_turn() {
+    let server = server_with(&[("login_threads", "1"), ("logins_waiting_max", "1")]);
+    let mut devices: Vec<_> = (0..20).map(|_| Ftp::connect(&server)).collect();
+    for device in &mut devices {
+        device.send(format!("USER {NAME}\r\nPASS {PASSWORD}\r\n").as_bytes());
+    }
+    for device in &mut devices {
+        device.expect_reply(331);
+        device.expect_reply(230);
     }
 }
 

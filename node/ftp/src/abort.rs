@@ -22,7 +22,7 @@ use crate::limits::{FTP_CLIENT_DEATH_MAX, FTP_ORPHAN_POLL, FTP_ORPHAN_SILENCE_MA
 pub(super) struct Abort {
     is_upload: bool,
     raised_at: Cell<Option<Instant>>,
-    /// Time at which the control connection ended without QUIT.
+    /// Earliest time at which the control connection may have ended without QUIT.
     lost_at: Cell<Option<Instant>>,
     /// Time after which the end of an upload comes too late to publish it.
     given_up_at: Cell<Option<Instant>>,
@@ -84,7 +84,7 @@ impl Abort {
         let packet = control.last_packet();
         let age = packet.map_or(Duration::ZERO, |packet| packet.age);
         let now = clock::monotonic();
-        let lost_at = now.checked_sub(age).unwrap_or(now);
+        let lost_at = now.checked_sub(age + uring::tick()).unwrap_or(now);
         self.lost_at.set(self.lost_at.get().or(Some(lost_at)));
         let least = age + FTP_CLIENT_DEATH_MAX + 2 * uring::tick();
         let is_sent = |data: &Rc<Socket>| {

@@ -6,7 +6,7 @@ use std::os::fd::BorrowedFd;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use filegrid_auth::client_limits::Direction;
 use filegrid_base::clock;
@@ -220,8 +220,10 @@ pub(super) struct DataConnection {
     pub(super) moved: u64,
     way: TransferDirection,
     started: Instant,
-    /// Time at which the client had sent everything.
+    /// Time at which the node had read everything.
     ended: Option<Instant>,
+    /// Time for which the end had waited in the kernel by then, at least.
+    end_delay: Duration,
     /// True once the node has sent everything.
     is_shut: Cell<bool>,
     /// True if the client has closed an upload during the handshake, as Node.js does with an empty file.
@@ -231,6 +233,8 @@ pub(super) struct DataConnection {
 impl DataConnection {
     /// Prepares a new connection for the transfer, with a TLS handshake if `tls` is given.
     ///
+    /// `started` is the result of [`transfer_start`].
+    ///
     /// # Errors
     ///
     /// The reply to the client: 425, or 522 if it has not resumed the TLS session of the control connection.
@@ -239,6 +243,7 @@ impl DataConnection {
         ftp: &FtpService,
         tls: Option<Arc<ServerConfig>>,
         way: TransferDirection,
+        started: Instant,
     ) -> Result<Self, FtpReply> {
         let watch = ftp.sweeper.watch(Rc::clone(&socket));
         let shaken = match tls {
@@ -262,6 +267,12 @@ impl DataConnection {
             TransferDirection::In { .. } => Phase::Body,
             TransferDirection::Out => Phase::Reply,
         });
+        // A handshake is no part of the transfer.
+        let started = if session.is_some() {
+            clock::monotonic()
+        } else {
+            started
+        };
         Ok(Self {
             connection: Connection::new(socket, session, watch, Vec::new()),
             via: None,
@@ -269,8 +280,9 @@ impl DataConnection {
             files: None,
             moved: 0,
             way,
-            started: clock::monotonic(),
+            started,
             ended: None,
+            end_delay: Duration::ZERO,
             is_shut: Cell::new(false),
             is_abandoned,
         })
@@ -295,6 +307,23 @@ impl DataConnection {
         }
     }
 
+    /// Notes the end of an upload, before the node closes its side and so causes a later packet.
+    fn note_end(&mut self) {
+        if self.ended.is_some() {
+            return;
+        }
+        if let Some(last) = self
+            .connection
+            .stream
+            .socket()
+            .last_packet()
+            .filter(|last| last.is_end)
+        {
+            self.end_delay = last.age.min(last.data_age).saturating_sub(uring::tick());
+        }
+        self.ended = Some(clock::monotonic());
+    }
+
     /// Returns true if the connection used TLS and ended without `close_notify`.
     pub(super) fn was_cut_off(&self) -> bool {
         self.is_abandoned || self.connection.inbound.was_cut_off()
@@ -313,6 +342,7 @@ impl DataConnection {
         publishes_unconfirmed: bool,
     ) -> UploadEnd {
         let ended = self.ended.unwrap_or_else(clock::monotonic);
+        let arrived = ended.checked_sub(self.end_delay).unwrap_or(ended);
         if abort.is_revoked() || abort.was_raised_by(ended) {
             return UploadEnd::Broken;
         }
@@ -320,7 +350,7 @@ impl DataConnection {
             let is_empty = matches!(failure, Error::Disconnected) && self.was_cut_off() && self.moved == 0;
             // curl closes a connection whose handshake takes too long, and sends PASV. Its file is not empty.
             let is_meant = || !abort.is_revoked() && !abort.is_superseded.get();
-            if is_empty && control_outlives(abort, ended).await && is_meant() {
+            if is_empty && control_outlives(abort, arrived, ended).await && is_meant() {
                 return UploadEnd::EmptyWithoutNotify;
             }
             return UploadEnd::Broken;
@@ -328,15 +358,15 @@ impl DataConnection {
         if let Some(end) = abort.relayed_end.get() {
             return end;
         }
-        if abort.was_given_up_by(ended) {
+        if abort.was_given_up_by(arrived) {
             return UploadEnd::Unconfirmed;
         }
         let has_notified = self.connection.stream.is_tls() && !self.was_cut_off();
-        let is_short = ended.duration_since(self.started) <= FTP_CLIENT_DEATH_MAX;
+        let is_short = arrived.duration_since(self.started) <= FTP_CLIENT_DEATH_MAX;
         if publishes_unconfirmed || has_notified || abort.is_complete() || is_short {
             return UploadEnd::Confirmed;
         }
-        match control_outlives(abort, ended).await {
+        match control_outlives(abort, arrived, ended).await {
             _ if abort.is_revoked() => UploadEnd::Broken,
             true => UploadEnd::Confirmed,
             false => UploadEnd::Unconfirmed,
@@ -351,9 +381,22 @@ impl DataConnection {
     }
 }
 
+/// Returns the time from which the duration of a transfer counts. Call it before the reply 150.
+///
+/// The shard may lose its core when it sends that reply, and a long upload would look short afterwards.
+pub(super) fn transfer_start(control: &Socket, data: &Socket) -> Instant {
+    let now = clock::monotonic();
+    // A client that does not wait for the reply has been sending since its command arrived.
+    let has_begun = rustix::io::ioctl_fionread(data).is_ok_and(|bytes| bytes > 0);
+    let command = has_begun.then(|| control.last_packet()).flatten();
+    command
+        .and_then(|packet| now.checked_sub(packet.data_age.saturating_sub(uring::tick())))
+        .unwrap_or(now)
+}
+
 /// Returns true if the control connection outlives the data, unlike that of a killed client.
-async fn control_outlives(abort: &Abort, data_ended: Instant) -> bool {
-    let decided = data_ended + FTP_CLIENT_DEATH_MAX;
+async fn control_outlives(abort: &Abort, end_arrived: Instant, end_read: Instant) -> bool {
+    let decided = end_read + FTP_CLIENT_DEATH_MAX;
     if let Some(rest) = decided.checked_duration_since(clock::monotonic()) {
         uring::sleep(rest).await;
     }
@@ -361,7 +404,7 @@ async fn control_outlives(abort: &Abort, data_ended: Instant) -> bool {
     for _ in 0..2 {
         uring::yield_now().await;
     }
-    abort.is_complete() || !abort.was_lost_by(decided)
+    abort.is_complete() || !abort.was_lost_by(end_arrived + FTP_CLIENT_DEATH_MAX)
 }
 
 fn handshake_failed(error: &HandshakeError) -> FtpReply {
@@ -393,7 +436,7 @@ impl Source for DataConnection {
                         files.count(Direction::Upload, n as u64);
                     }
                     if n == 0 {
-                        self.ended.get_or_insert_with(clock::monotonic);
+                        self.note_end();
                     }
                     return Ok(Some(n));
                 }
@@ -403,7 +446,7 @@ impl Source for DataConnection {
                     if self.connection.inbound.was_cut_off()
                         && self.way == (TransferDirection::In { lenient: true }) =>
                 {
-                    self.ended.get_or_insert_with(clock::monotonic);
+                    self.note_end();
                     return Ok(Some(0));
                 }
                 Err(error) => return Err(error),

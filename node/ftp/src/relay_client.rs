@@ -23,7 +23,7 @@ use futures::future::{Either, select};
 use super::abort::Abort;
 use super::command::FtpCommand;
 use super::control_connection::ControlConnection;
-use super::data_connection::{self, DataConnection, DataMode, TransferDirection, UploadEnd};
+use super::data_connection::{self, DataConnection, DataMode, TransferDirection, UploadEnd, transfer_start};
 use super::reply::FtpReply;
 use super::session::{CommandResult, Session};
 use crate::limits::{FTP_RELAY_BUFFER_BYTES, FTP_RELAY_REPLY_MAX_BYTES};
@@ -431,6 +431,7 @@ impl Session {
             Err(reply) => return relay.give_up().await.map(|()| reply.into()),
         };
         let ftp = Rc::clone(&self.ftp);
+        let started = transfer_start(self.control.socket(), &socket);
         if self.control.reply(first).await.is_err() {
             return Ok(CommandResult::Disconnect);
         }
@@ -442,7 +443,7 @@ impl Session {
         });
         let mut must_linger = false;
         let working = async {
-            let mut data = match DataConnection::start(Rc::clone(&socket), &ftp, tls, way).await {
+            let mut data = match DataConnection::start(Rc::clone(&socket), &ftp, tls, way, started).await {
                 Ok(data) => data,
                 Err(reply) => return relay.give_up().await.map(|()| reply.into()),
             };

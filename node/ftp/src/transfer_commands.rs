@@ -11,7 +11,7 @@ use rustls::server::ServerConfig;
 
 use super::abort::Abort;
 use super::ascii::AsciiSink;
-use super::data_connection::{self, DataConnection, DataMode, TransferDirection};
+use super::data_connection::{self, DataConnection, DataMode, TransferDirection, transfer_start};
 use super::last_download::LastDownload;
 use super::reply::FtpReply;
 use super::session::{CommandResult, Session};
@@ -219,13 +219,14 @@ impl Session {
         let (socket, tls) = self.open_data(way, abort).await?;
         let ftp = Rc::clone(&self.ftp);
         let (via, listed, files) = (self.protocol().into(), self.handle.listed(), self.files()?);
+        let started = transfer_start(self.control.socket(), &socket);
         if self.control.reply(&FtpReply::new(150, intro)).await.is_err() {
             return Err(CommandResult::Disconnect);
         }
         let is_relayed = self.data_sockets.is_some();
         let mut must_linger = false;
         let working = async {
-            let mut data = DataConnection::start(Rc::clone(&socket), &ftp, tls, way).await?;
+            let mut data = DataConnection::start(Rc::clone(&socket), &ftp, tls, way, started).await?;
             must_linger = data.must_linger();
             if is_relayed {
                 data.trust_relay();
