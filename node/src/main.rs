@@ -1,5 +1,7 @@
 //! Program of the storage node.
 
+mod allocator;
+
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -11,9 +13,6 @@ use filegrid_base::access_log;
 use filegrid_common::report_exit;
 use filegrid_common::service_manager::ServiceManager;
 use rustix::fs::Mode;
-
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     // All new files are private to the user of the node, in case `DATA` is copied elsewhere.
@@ -54,6 +53,7 @@ fn serve(mut config: Config) -> Result<(), String> {
         if let Err(failure) = node.check() {
             return cli::restart_or_fail(node, failure, &signals);
         }
+        allocator::release_free_memory();
         manager.beat(|| node.take_heartbeats());
         std::thread::park_timeout(Duration::from_millis(50));
     }

@@ -76,3 +76,19 @@ fn the_buffers_of_a_fast_upload_do_not_grow_with_its_file() {
     upload.send(FORM_END);
     assert_eq!(upload.reply("POST").status, 200);
 }
+
+#[test]
+fn the_encrypted_copy_of_a_stalled_download_counts_as_a_buffer() {
+    let server = Server::start_with_tls_client(&[]);
+    server.put("/large", &random_bytes(1 << 20, 3).repeat(24));
+    let mut download = server.connect();
+    let head = format!(
+        "GET /dav/large HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer {}\r\n\r\n",
+        server.token
+    );
+    download.send(head.as_bytes());
+    assert_eq!(download.head().unwrap().status, 200);
+    poll_eq!(server.buffer_bytes(), 2 * (256 << 10));
+    drop(download);
+    poll_eq!(server.buffer_bytes(), 0);
+}

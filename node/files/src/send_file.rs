@@ -12,7 +12,7 @@ use filegrid_base::uring::{self, AlignedBuf};
 use filegrid_store::limits::SEND_SLICE_BYTES;
 use filegrid_store::{BlobRange, FileChunk, FileReader};
 
-use crate::UserFiles;
+use crate::{BufferMemory, UserFiles};
 
 /// Receiver of file bytes, such as a connection.
 pub trait Sink {
@@ -81,9 +81,16 @@ pub(crate) async fn send(
                     sink.send_file(fd, offset, chunk.length()).await?;
                 }
                 _ => {
-                    let wanted = range.length().min(COLD_READ_BYTES);
-                    let memory = user.map(|user| memory.get_or_insert_with(|| user.buffer_memory()));
-                    let piece_bytes = memory.map_or(wanted, |memory| memory.fit(wanted));
+                    let held = buffer.as_ref().map_or(0, AlignedBuf::capacity);
+                    let wanted = range.length().min(COLD_READ_BYTES).max(held);
+                    let piece_bytes = user.map_or(wanted, |user| {
+                        let memory =
+                            memory.get_or_insert_with(|| [user.buffer_memory(), user.buffer_memory()]);
+                        fit_piece(memory, sink, wanted)
+                    });
+                    if piece_bytes < held {
+                        buffer = None;
+                    }
                     send_read(sink, range, piece_bytes, &mut buffer).await?;
                 }
             },
@@ -92,6 +99,16 @@ pub(crate) async fn send(
         at += chunk.length();
     }
     Ok(())
+}
+
+/// Returns the size of a piece for which the budget has room, also for the sink's encrypted copy.
+fn fit_piece([read, copy]: &mut [BufferMemory; 2], sink: &impl Sink, wanted: usize) -> usize {
+    let bytes = read.fit(wanted);
+    if sink.takes_files() {
+        bytes
+    } else {
+        read.fit(copy.fit(bytes))
+    }
 }
 
 /// Counts bytes for the bandwidth limit and the metrics of a receiver.

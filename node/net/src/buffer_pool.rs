@@ -2,6 +2,8 @@
 
 use std::cell::RefCell;
 
+use filegrid_base::uring::AlignedBuf;
+
 use crate::limits::CONNECTION_BUFFER_BYTES;
 
 /// Maximum number of spare buffers, 1 MiB in total: enough for a burst of requests.
@@ -29,4 +31,10 @@ pub(super) fn give(buffer: Vec<u8>) {
             spare.push(buffer);
         }
     });
+}
+
+/// Frees all spare buffers of this thread. After a crowd, each can pin a large page of the allocator.
+pub(super) fn free_spare() {
+    SPARE.take();
+    AlignedBuf::free_spare();
 }

@@ -6,6 +6,8 @@ use filegrid_base::limits::COLD_READ_BYTES;
 
 /// Interval of the timeout check of connections: coarse, so that a request sets no timer.
 pub(crate) const SWEEP_INTERVAL_MS: u64 = 250;
+/// Timeout checks after which a shard frees its spare buffers: 10 seconds.
+pub(crate) const SPARE_BUFFERS_SWEEPS_COUNT: u32 = 40;
 /// Time for the first request of a connection during a shutdown.
 ///
 /// Clients repeat a request if a connection that they reuse is closed, but not if a new one is.

@@ -10,6 +10,7 @@ use std::os::fd::BorrowedFd;
 use std::rc::Rc;
 
 use filegrid_base::uring::Socket;
+use rustix::net::sockopt::socket_send_buffer_size;
 
 use crate::tls::{Session, TlsError};
 
@@ -93,7 +94,7 @@ impl Stream {
         if !flush(&self.socket, session)? {
             return Ok(None);
         }
-        let taken = seal(session, parts)?;
+        let taken = seal(&self.socket, session, parts)?;
         flush(&self.socket, session)?;
         Ok(Some(taken))
     }
@@ -210,16 +211,20 @@ fn receive(socket: &Socket, session: &mut Session, out: &mut [u8]) -> io::Result
 }
 
 /// Encrypts buffers and returns the number of bytes that were accepted. Small buffers share a record.
-fn seal(session: &mut Session, parts: &[IoSlice<'_>]) -> Result<usize, TlsError> {
+fn seal(socket: &Socket, session: &mut Session, parts: &[IoSlice<'_>]) -> Result<usize, TlsError> {
     let all: usize = parts.iter().map(|part| part.len()).sum();
     if all <= SHARED_RECORD_MAX_BYTES {
         let mut gathered = Vec::with_capacity(all);
         parts.iter().for_each(|part| gathered.extend_from_slice(part));
         return session.write(&gathered);
     }
+    // Records that the socket does not take stay in memory. The kernel sizes its buffer by the speed of the peer,
+    // and wakes a writer when a third is free.
+    let share = socket_send_buffer_size(socket).map_or(all, |bytes| bytes / 3);
+    let most = (share / SHARED_RECORD_MAX_BYTES).max(1) * SHARED_RECORD_MAX_BYTES;
     let mut taken = 0;
     for part in parts {
-        let n = session.write(part)?;
+        let n = session.write(part.get(..most).unwrap_or(part))?;
         taken += n;
         if n < part.len() {
             break;

@@ -20,7 +20,10 @@ use filegrid_base::uring::{self, Socket};
 use futures::future::{Either, select};
 
 use crate::Stream;
-use crate::limits::{FIRST_REQUEST_GRACE, RUN_MAX_BYTES, SESSION_QUIET, SWEEP_INTERVAL_MS};
+use crate::buffer_pool;
+use crate::limits::{
+    FIRST_REQUEST_GRACE, RUN_MAX_BYTES, SESSION_QUIET, SPARE_BUFFERS_SWEEPS_COUNT, SWEEP_INTERVAL_MS,
+};
 
 /// Number of checks without data after which a peer has paused: a quarter to half a second.
 const QUIET_TICKS: u32 = 2;
@@ -475,10 +478,13 @@ impl TimeoutSweeper {
 
     /// Checks timeouts until all other references to the sweeper are dropped.
     pub async fn run(sweeper: Weak<Self>) {
-        loop {
+        for sweep in (1..=SPARE_BUFFERS_SWEEPS_COUNT).cycle() {
             uring::sleep(Duration::from_millis(SWEEP_INTERVAL_MS)).await;
             let Some(sweeper) = sweeper.upgrade() else { return };
             sweeper.each(|watch| watch.tick(&sweeper.timeouts));
+            if sweep == SPARE_BUFFERS_SWEEPS_COUNT {
+                buffer_pool::free_spare();
+            }
         }
     }
 

@@ -145,6 +145,11 @@ impl AlignedBuf {
         }
     }
 
+    /// Frees the memory that this thread keeps for reuse.
+    pub fn free_spare() {
+        SPARE.take();
+    }
+
     /// Returns the number of bytes in use.
     #[must_use]
     pub fn len(&self) -> usize {

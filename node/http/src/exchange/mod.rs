@@ -547,6 +547,8 @@ impl Sink for Exchange {
     }
 
     async fn write(&mut self, bytes: &[u8]) -> Result<(), Error> {
+        // A slow download must not hold the buffer of its request.
+        self.connection.inbound.rest();
         Self::write(self, bytes).await?;
         self.log.bytes += bytes.len() as u64;
         Ok(())

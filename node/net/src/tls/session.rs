@@ -31,6 +31,8 @@ pub struct Session {
     /// Number of consecutive records without data.
     empty_records: u32,
     incoming: Buffer,
+    /// Length of `incoming` after the last read. A fast peer gets more room for the next one.
+    last_received: usize,
     /// Length of the decrypted bytes at the front of `incoming` that are not read yet.
     opened: usize,
     /// Length of the rest of their record after them.
@@ -58,6 +60,7 @@ impl Session {
             owes_update: false,
             empty_records: 0,
             incoming,
+            last_received: 0,
             opened: 0,
             behind: 0,
             outgoing: Buffer::default(),
@@ -76,13 +79,19 @@ impl Session {
     /// Returns free space for received bytes. The caller reports their number by [`Session::received`].
     pub fn room(&mut self) -> &mut [u8] {
         // The content counts too, so that a peer that stops within a record occupies only the smallest buffer.
-        let least = TLS_BUFFER_MIN_BYTES.saturating_sub(self.incoming.bytes().len());
+        let size = if self.last_received >= TLS_BUFFER_MIN_BYTES {
+            4 * self.last_received
+        } else {
+            TLS_BUFFER_MIN_BYTES
+        };
+        let least = size.saturating_sub(self.incoming.bytes().len());
         self.incoming.room(least, TLS_BUFFER_MAX_BYTES)
     }
 
     /// Adds `n` bytes that the caller has written to the free space.
     pub fn received(&mut self, n: usize) {
         self.incoming.fill(n);
+        self.last_received = self.incoming.bytes().len();
     }
 
     /// Returns the number of received bytes that are not read yet.
@@ -230,6 +239,11 @@ impl Session {
     pub fn write(&mut self, content: &[u8]) -> Result<usize, TlsError> {
         if self.closing {
             return Err(TlsError::Unexpected);
+        }
+        if content.len() > CONTENT_MAX_BYTES {
+            // Growing record by record would copy the earlier records.
+            let overhead = content.len().div_ceil(CONTENT_MAX_BYTES) * OVERHEAD_MAX_BYTES;
+            self.outgoing.room(content.len() + overhead, TLS_BUFFER_MAX_BYTES);
         }
         let mut taken = 0;
         for piece in content.chunks(CONTENT_MAX_BYTES) {
