@@ -20,6 +20,9 @@ pub(crate) const SPARE_BUFFERS_MAX_BYTES: usize = 4 << 20;
 /// Maximum number of buffers kept for reuse: they are searched linearly.
 pub(crate) const SPARE_BUFFERS_MAX_COUNT: usize = 64;
 
+/// Threads of a shard that wait for uncached directories: enough to keep the queue of a disk filled.
+pub(crate) const READING_THREADS_MAX_COUNT: usize = 16;
+
 /// `Retry-After` while the node shuts down: the duration of a restart.
 pub const DRAIN_RETRY_S: u64 = 5;
 /// `Retry-After` while a shard has no IDs left. It requests more every minute.

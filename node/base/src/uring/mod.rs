@@ -28,7 +28,7 @@ mod sockopt;
 mod task_scope;
 
 pub use aligned_buf::AlignedBuf;
-pub use blocking_calls::{call_blocking, unlink};
+pub use blocking_calls::{call_blocking, read_blocking, unlink};
 pub use driver::{Driver, driver};
 pub use file::File;
 #[cfg(not(feature = "simulation"))]

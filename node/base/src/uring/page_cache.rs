@@ -4,7 +4,7 @@
 use std::io::IoSliceMut;
 use std::os::fd::{AsRawFd, BorrowedFd};
 
-use rustix::io::{ReadWriteFlags, preadv2};
+use rustix::io::{Errno, ReadWriteFlags, preadv2};
 
 /// Number of the system call, which is the same on every architecture.
 const SYS_CACHESTAT: libc::c_long = 451;
@@ -36,9 +36,11 @@ pub fn is_cached(fd: BorrowedFd<'_>, offset: u64, len: u64) -> bool {
         return true;
     }
     let pages = (offset + len).div_ceil(PAGE_BYTES) - offset / PAGE_BYTES;
+    let last = offset + len - 1;
     match cached_pages(fd, offset, len) {
-        Some(cached) => cached >= pages,
-        None => byte_is_cached(fd, offset) && byte_is_cached(fd, offset + len - 1),
+        // The count includes pages that the disk is still filling. Other errors mean that a filesystem cannot tell.
+        Some(cached) => cached >= pages && read_cached_byte(fd, last) != Err(Errno::AGAIN),
+        None => read_cached_byte(fd, offset).is_ok() && read_cached_byte(fd, last).is_ok(),
     }
 }
 
@@ -58,7 +60,7 @@ fn cached_pages(fd: BorrowedFd<'_>, offset: u64, len: u64) -> Option<u64> {
     (result == 0).then_some(counts.cached)
 }
 
-fn byte_is_cached(fd: BorrowedFd<'_>, offset: u64) -> bool {
+fn read_cached_byte(fd: BorrowedFd<'_>, offset: u64) -> Result<usize, Errno> {
     let mut byte = [0];
     preadv2(
         fd,
@@ -66,5 +68,4 @@ fn byte_is_cached(fd: BorrowedFd<'_>, offset: u64) -> bool {
         offset,
         ReadWriteFlags::NOWAIT,
     )
-    .is_ok()
 }

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use filegrid_base::clock;
 use filegrid_base::uring::{self, AlignedBuf};
+use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat2};
 
 use super::ballast::{self, Ballast};
 use super::{Access, DirEntry, Disk, DiskFile, DiskSpace, Fut, OpenHow, btrfs};
@@ -72,7 +73,7 @@ impl Disk for RealDisk {
     fn open<'a>(&'a self, path: &'a Path, how: OpenHow) -> Fut<'a, io::Result<Rc<dyn DiskFile>>> {
         Box::pin(async move {
             let file = if how.access == Access::Read {
-                open(path, how)?
+                open_to_read(path, how).await?
             } else {
                 let path = path.to_owned();
                 change(move || open(&path, how)).await?
@@ -91,7 +92,7 @@ impl Disk for RealDisk {
 
     fn sync_dir<'a>(&'a self, path: &'a Path) -> Fut<'a, io::Result<()>> {
         Box::pin(async move {
-            uring::File::from_std(std::fs::File::open(path)?)?
+            uring::File::from_std(open_to_read(path, OpenHow::READ).await?)?
                 .sync_all()
                 .await
         })
@@ -111,7 +112,8 @@ impl Disk for RealDisk {
     }
 
     fn list<'a>(&'a self, path: &'a Path) -> Fut<'a, io::Result<Vec<DirEntry>>> {
-        Box::pin(async move {
+        let path = path.to_owned();
+        Box::pin(uring::read_blocking(move || {
             let mut entries = Vec::new();
             for entry in std::fs::read_dir(path)? {
                 let entry = entry?;
@@ -121,10 +123,8 @@ impl Disk for RealDisk {
                     entries.push((name, kind.is_dir()));
                 }
             }
-            // Reading a directory blocks, so let other tasks run before the next one.
-            uring::yield_now().await;
             Ok(entries)
-        })
+        }))
     }
 
     fn space<'a>(&'a self, path: &'a Path) -> Fut<'a, io::Result<DiskSpace>> {
@@ -135,6 +135,18 @@ impl Disk for RealDisk {
             Ok(space)
         })
     }
+}
+
+/// Opens a file at once if the kernel has its whole path in memory, and otherwise on a thread.
+async fn open_to_read(path: &Path, how: OpenHow) -> io::Result<std::fs::File> {
+    let mut flags = OFlags::RDONLY | OFlags::CLOEXEC;
+    flags.set(OFlags::DIRECT, how.direct);
+    // No error is final: kernels before 5.12 and some sandboxes refuse this call.
+    if let Ok(file) = openat2(CWD, path, flags, Mode::empty(), ResolveFlags::CACHED) {
+        return Ok(file.into());
+    }
+    let path = path.to_owned();
+    uring::read_blocking(move || open(&path, how)).await
 }
 
 fn open(path: &Path, how: OpenHow) -> io::Result<std::fs::File> {
