@@ -26,7 +26,7 @@ use super::row_table::RowTable;
 const COST_MIN: Duration = Duration::from_nanos(if cfg!(test) { 1 } else { 100_000 });
 /// Number of ranges at which all are forgotten. They usually take under 1 MiB.
 const RANGES_MAX_COUNT: usize = 4096;
-/// Longest bound of a range. The key of each directory entry is shorter, but a client's cursor may not be.
+/// Longest bound of a range. Keys of directory entries are shorter, but a client's cursor may not be.
 const KEY_MAX_BYTES: usize = 512;
 
 #[derive(Clone)]
