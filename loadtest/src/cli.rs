@@ -127,6 +127,9 @@ pub struct SftpOptions {
     /// Multiple of the 4 MiB that a transfer has in flight and of the SSH window, for distant servers
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..))]
     pub depth: u8,
+    /// Ask the server to flush each upload before it is closed, by fsync@openssh.com
+    #[arg(long)]
+    pub fsync: bool,
     /// Options of all protocols.
     #[command(flatten)]
     pub common: CommonOptions,

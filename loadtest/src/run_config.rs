@@ -136,6 +136,7 @@ pub struct SftpAccess {
     pub cipher: Option<Cipher>,
     /// Multiple of the requests in flight and of the SSH window, at least 1.
     pub depth: u8,
+    pub fsync: bool,
 }
 
 /// Configuration of a run.
@@ -388,6 +389,7 @@ fn sftp(options: &SftpOptions) -> Result<SftpAccess, String> {
         key: options.key.clone(),
         cipher: options.cipher,
         depth: options.depth,
+        fsync: options.fsync,
         host_keys: (!options.insecure).then(|| options.host_key.clone()),
     })
 }

@@ -58,6 +58,8 @@ pub(super) struct Connection {
     pub piece: u32,
     /// Multiple of the requests in flight.
     pub depth: usize,
+    /// True if each upload is flushed by a request.
+    pub fsync: bool,
 }
 
 impl Connection {
@@ -106,6 +108,7 @@ impl Connection {
             next_id: 0,
             piece: SFTP_DATA_DEFAULT_BYTES,
             depth: server.login.depth.into(),
+            fsync: server.login.fsync,
         };
         connection.negotiate_version().await?;
         Ok(connection)

@@ -35,6 +35,7 @@ pub struct Login {
     host_keys: Option<Vec<String>>,
     config: Arc<client::Config>,
     depth: u8,
+    fsync: bool,
 }
 
 impl Login {
@@ -64,6 +65,7 @@ impl Login {
             host_keys: access.host_keys.clone(),
             config: Arc::new(config),
             depth: access.depth,
+            fsync: access.fsync,
         })
     }
 }

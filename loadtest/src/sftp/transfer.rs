@@ -62,6 +62,12 @@ async fn write(
             result = result.and(Err(failure));
         }
     }
+    if connection.fsync && result.is_ok() {
+        let flushed = connection.request(Request::Extended, |of| {
+            of.string(b"fsync@openssh.com").string(handle)
+        });
+        expect_ok(flushed.await?)?;
+    }
     result
 }
 

@@ -87,13 +87,13 @@ impl<'a> Contest<'a> {
     /// Measures a row. Errors of a server are stored in its entry.
     pub(crate) fn measure(&mut self, row: Row) -> RowResults {
         let entries = match row.work {
-            Work::Transfer(of) => self.transfers(row.id, of, false),
+            Work::Transfer(of) | Work::Cold(of) => self.transfers(&row, of),
             // The delay line must never change the network of the machine.
             Work::Distant(_) if !network::is_inside() => Vec::new(),
             Work::Distant(of) => {
                 // The link sets the pace, so further rounds would repeat the first.
                 let rounds = std::mem::replace(&mut self.rounds, 1);
-                let entries = self.transfers(row.id, of, true);
+                let entries = self.transfers(&row, of);
                 self.rounds = rounds;
                 entries
             }
@@ -128,9 +128,13 @@ impl<'a> Contest<'a> {
         self.running.clear();
     }
 
-    fn transfers(&mut self, id: &str, of: Transfer, is_distant: bool) -> Vec<Entry> {
+    fn transfers(&mut self, &Row { id, work, .. }: &Row, of: Transfer) -> Vec<Entry> {
+        let (is_distant, is_cold) = (matches!(work, Work::Distant(_)), matches!(work, Work::Cold(_)));
         let is_upload = of.operation == Operation::Upload;
         let entries = self.each(Some(of.service), &mut |contest, kind, round| {
+            if let Some(directory) = contest.directories.get(kind.name).filter(|_| is_cold) {
+                evict(directory).map_err(|error| format!("cannot empty the page cache: {error}"))?;
+            }
             let server = contest.server(kind)?;
             let Some(door) = server.door(of.service, of.operation) else {
                 return Ok(None);
@@ -142,7 +146,7 @@ impl<'a> Contest<'a> {
                 is_prepared: round > 0 && !is_upload,
                 verify: round == 0,
             };
-            if how.is_prepared {
+            if how.is_prepared && !is_cold {
                 // Some machines drop cached pages that were not used for a minute.
                 transfer::measure(server, door, of, how)?;
             }
@@ -287,6 +291,22 @@ fn root(id: &str, of: Transfer, round: usize) -> String {
         Operation::Upload => format!("/{id}-{round}"),
         _ => format!("/{id}"),
     }
+}
+
+/// Removes the content of all files below a directory from the page cache. It must be on the disk.
+fn evict(directory: &Path) -> std::io::Result<()> {
+    for entry in std::fs::read_dir(directory)? {
+        let path = entry?.path();
+        // The server may delete a file meanwhile.
+        if path.is_dir() {
+            evict(&path)?;
+        } else if path.is_file()
+            && let Ok(file) = std::fs::File::open(&path)
+        {
+            rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed)?;
+        }
+    }
+    Ok(())
 }
 
 /// Deletes the files of a round.

@@ -38,6 +38,8 @@ pub(crate) enum Work {
     Transfer(Transfer),
     /// Uploads or downloads of a client behind the delay line.
     Distant(Transfer),
+    /// Downloads of files that are not in the page cache.
+    Cold(Transfer),
     /// Range request for the second half of an archive.
     Resume,
     /// Recursive listing over HTTP.
@@ -151,6 +153,7 @@ pub(crate) fn all() -> Vec<Row> {
     let mut rows = http();
     rows.extend(ftp());
     rows.extend(sftp());
+    rows.extend(pictures());
     rows.extend(distant());
     rows.extend(others());
     rows
@@ -327,6 +330,37 @@ fn sftp() -> Vec<Row> {
         1_000,
     ));
     rows
+}
+
+/// Returns the rows with the files of cameras and scanners.
+fn pictures() -> Vec<Row> {
+    const BYTES: u64 = 300_000;
+    const COUNT: u64 = 640;
+    let https = of(Service::Https, BYTES, COUNT, 64);
+    let upload = transfer("pictures-https", "HTTPS, files of 300 KB, 64 connections", https);
+    let cold = Row {
+        id: "pictures-cold",
+        column: "download from the disk",
+        work: Work::Cold(Transfer {
+            operation: Operation::Download,
+            ..https
+        }),
+        ..upload
+    };
+    vec![
+        transfer(
+            "pictures-sftp",
+            "SFTP, files of 300 KB, 64 sessions",
+            ssh(BYTES, COUNT, 64, AES),
+        ),
+        transfer(
+            "pictures-ftp",
+            "FTP, files of 300 KB, 64 sessions",
+            of(Service::Ftp, BYTES, COUNT, 64),
+        ),
+        upload,
+        cold,
+    ]
 }
 
 fn distant() -> Vec<Row> {

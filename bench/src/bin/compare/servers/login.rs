@@ -29,5 +29,6 @@ pub(super) fn sftp() -> Access {
         host_keys: None,
         cipher: None,
         depth: 1,
+        fsync: false,
     })
 }

@@ -308,6 +308,7 @@ pub(crate) fn all() -> Vec<ServerKind> {
         pure_ftpd::kind(),
         libunftp::kind(),
         openssh::kind(),
+        openssh::with_fsync(),
         rclone::sftp(),
         floor::plain(),
         floor::durable(),

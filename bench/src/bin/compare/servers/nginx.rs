@@ -38,9 +38,10 @@ fn start(place: &ServerEnvironment, buffer: &str) -> Result<RunningServer, Strin
     };
     let settings = format!(
         "{user} daemon off; worker_processes auto; pid {directory}/pid; error_log {directory}/log;\n\
-         events {{ worker_connections 4096; }}\n\
+         worker_rlimit_nofile 16384; events {{ worker_connections 4096; }}\n\
          http {{\n\
-         access_log {directory}/access.log; sendfile on; tcp_nopush on; keepalive_requests 10000000; \
+         access_log {directory}/access.log combined buffer=64k flush=1s; open_file_cache max=4096;\n\
+         sendfile on; tcp_nopush on; keepalive_requests 10000000; \
          client_max_body_size 0;\n\
          client_body_buffer_size {buffer}; client_body_temp_path {directory}/bodies;\n\
          proxy_temp_path {directory}/t1; fastcgi_temp_path {directory}/t2; uwsgi_temp_path {directory}/t3; \

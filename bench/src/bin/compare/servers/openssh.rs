@@ -15,12 +15,22 @@ pub(super) fn kind() -> ServerKind {
         speaks: &[Service::Sftp],
         install: Install::Apt("openssh-server"),
         version: || Program::find("sshd")?.version(&["-V"]),
-        start,
+        start: |place| start(place, false),
         ..PEER
     }
 }
 
-fn start(place: &ServerEnvironment) -> Result<RunningServer, String> {
+/// Returns the variant whose client requests a flush of each upload, as `sftp -f` does.
+pub(super) fn with_fsync() -> ServerKind {
+    ServerKind {
+        name: "OpenSSH, fsync",
+        flushes_content_only: true,
+        start: |place| start(place, true),
+        ..kind()
+    }
+}
+
+fn start(place: &ServerEnvironment, fsync: bool) -> Result<RunningServer, String> {
     let files = place.files()?;
     let address = free_address()?;
     let user = key(place, "user")?;
@@ -51,6 +61,7 @@ fn start(place: &ServerEnvironment) -> Result<RunningServer, String> {
         host_keys: None,
         cipher: None,
         depth: 1,
+        fsync,
     });
     let door = Endpoint {
         // Another root for paths needs a chroot, which requires that root owns the directory and all its
