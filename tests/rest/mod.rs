@@ -42,7 +42,6 @@ mod operators;
 mod options;
 mod overviews;
 mod paths;
-mod pictures;
 mod proxies;
 mod released;
 mod routes;

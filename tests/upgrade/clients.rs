@@ -102,13 +102,9 @@ impl Clients {
     }
 }
 
-/// Returns the content of a file. Of seven, one gets a blob file, and one several blobs in the log.
+/// Returns the content of a file. The node stores every seventh as a blob file, the others in its log.
 fn content(name: &str) -> Vec<u8> {
     let number: usize = name.split('-').next().unwrap().parse().unwrap();
-    let lines = match number % 7 {
-        0 => 70_000,
-        1 => 30_000,
-        _ => 100,
-    };
+    let lines = if number.is_multiple_of(7) { 30_000 } else { 100 };
     format!("{name}\n").repeat(lines).into_bytes()
 }

@@ -26,11 +26,6 @@ pub const FIELD_NAME_MAX_BYTES: usize = 255;
 /// Longest `meta` field of an upload: a mapping of `PARTS_MAX_COUNT` parts fits.
 pub const META_MAX_BYTES: usize = 4 << 20;
 
-/// Longest form in which a file may get several blobs in the log.
-///
-/// In a longer form, their extents would take the room that the change needs for its files.
-pub(crate) const FORM_LOGGED_MAX_BYTES: u64 = 16 << 20;
-
 /// Longest `Upload-Metadata`, part of the API contract.
 pub const UPLOAD_METADATA_MAX_BYTES: usize = 8 << 10;
 /// Time that a request for a tus upload waits for the home node, or for an older request to end.

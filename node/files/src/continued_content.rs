@@ -58,7 +58,11 @@ impl UserFiles {
         let mut stored = if opened.must_be_copied() {
             self.join_tail(opened).await?
         } else {
-            StoredFile::pinned(whole(opened), PinSet::default())
+            StoredFile {
+                content: whole(opened),
+                inline_blobs: Vec::new(),
+                pin: PinSet::default(),
+            }
         };
         stored.content = concat(stored.content, &added.content);
         stored.inline_blobs.extend_from_slice(&added.inline_blobs);
@@ -79,7 +83,7 @@ impl UserFiles {
         }
         let (size, mut nothing) = (opened.row.size, NoData);
         let mut tail = Chained::new(&opened.content, size - tail_bytes..size, &mut nothing);
-        let ReceivedFile { mut stored, broken } = receive(&mut tail, self, false).await?;
+        let ReceivedFile { mut stored, broken } = receive(&mut tail, self).await?;
         broken.map_or(Ok(()), Err)?;
         stored.content = concat(content_of_extents(head), &stored.content);
         Ok(stored)

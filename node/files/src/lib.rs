@@ -98,7 +98,7 @@ pub use self::user_files::CommitError;
 pub use filegrid_common::registry::Right;
 // Values that only the gate hands out.
 pub use filegrid_store::kv::Moment;
-pub use filegrid_store::limits::{INLINE_MAX_BYTES, LOGGED_MAX_BYTES};
+pub use filegrid_store::limits::INLINE_MAX_BYTES;
 pub use filegrid_store::{BlobWriter, ChangeId, FileReader, OpenFile, StoredResult, UploadLock, log_of};
 
 #[cfg(test)]

@@ -1,16 +1,15 @@
 //! Receives a single file from a byte stream, such as an FTP upload, and stores it as a blob.
 
 use std::future::Future;
-use std::ops::Deref;
 use std::pin::pin;
 use std::time::Duration;
 
 use filegrid_auth::Scope;
 use filegrid_base::error::Error;
-use filegrid_base::limits::{BLOCK_BYTES, TRANSFER_BUFFER_MAX_BYTES};
+use filegrid_base::limits::TRANSFER_BUFFER_MAX_BYTES;
 use filegrid_base::metrics::{self, ClientProtocol};
 use filegrid_base::uring::{self, AlignedBuf};
-use filegrid_store::limits::{INLINE_MAX_BYTES, LOGGED_MAX_BYTES};
+use filegrid_store::limits::INLINE_MAX_BYTES;
 use filegrid_store::{BlobWriter, InlineBlob, PinSet, Store, content_of};
 use filegrid_tree::{Extent, FileContent};
 use futures::future::{Either, select};
@@ -50,12 +49,10 @@ pub trait Source {
 pub struct StoredFile {
     /// Content of the file.
     pub content: FileContent,
-    /// Small blobs that will be written to the log together with the change.
+    /// Small blob that will be written to the log together with the change.
     pub inline_blobs: Vec<InlineBlob>,
     /// Pin that keeps a large blob.
     pub(super) pin: PinSet,
-    /// Memory of several small blobs. It stays charged while they wait for the disk.
-    pub(super) memory: Option<BufferMemory>,
 }
 
 impl StoredFile {
@@ -71,19 +68,16 @@ impl StoredFile {
             content,
             inline_blobs: Vec::new(),
             pin,
-            memory: None,
         }
     }
 
     /// Creates a file with bytes that go to the log.
-    pub(super) fn small(
-        store: &Store,
-        bytes: impl Deref<Target = [u8]> + Into<Vec<u8>>,
-    ) -> Result<Self, Error> {
-        let (content, inline_blobs) = store.small_content(bytes)?;
+    pub(super) fn small(store: &Store, bytes: Vec<u8>) -> Result<Self, Error> {
+        let (content, blob) = store.small_content(bytes)?;
         Ok(Self {
-            inline_blobs,
-            ..Self::pinned(content, PinSet::default())
+            content,
+            inline_blobs: blob.into_iter().collect(),
+            pin: PinSet::default(),
         })
     }
 }
@@ -111,56 +105,31 @@ impl UserFiles {
         length: u64,
     ) -> Result<ReceivedFile, Error> {
         self.require(Scope::FileCreate)?;
-        receive(&mut LimitedSource::new(source, room, length), self, length == 0).await
+        receive(&mut LimitedSource::new(source, room, length), self).await
     }
 }
 
 /// Receives a file until it ends or its source fails.
 ///
 /// Fills one buffer while the disk writes others. A slow disk so slows down the client instead of filling the
-/// memory. Only a file that `is_new` may get several extents, since additions would soon reach their limit.
+/// memory.
 ///
 /// # Errors
 ///
 /// Fails if the disk fails. An error of the source is in the result.
-pub(crate) async fn receive(
-    source: &mut impl Source,
-    files: &UserFiles,
-    is_new: bool,
-) -> Result<ReceivedFile, Error> {
-    let logged_max_bytes = if is_new {
-        LOGGED_MAX_BYTES
-    } else {
-        INLINE_MAX_BYTES
-    };
+pub(crate) async fn receive(source: &mut impl Source, files: &UserFiles) -> Result<ReceivedFile, Error> {
     let (store, mut memory) = (files.store(), files.buffer_memory());
     let mut buffer = AlignedBuf::with_capacity(BUFFER_MIN_BYTES);
     let mut filled = fill(source, &mut buffer).await;
-    // One more block shows if the file ends at the limit.
-    for capacity in [MIDDLE_BYTES, logged_max_bytes + BLOCK_BYTES] {
-        if !matches!(filled, Filled::Full)
-            || capacity == buffer.capacity()
-            || memory.fit(capacity) != capacity
-        {
-            break;
-        }
-        let mut larger = AlignedBuf::with_capacity(capacity);
+    if matches!(filled, Filled::Full) && memory.fit(MIDDLE_BYTES) == MIDDLE_BYTES {
+        let mut larger = AlignedBuf::with_capacity(MIDDLE_BYTES);
         larger.append(&buffer);
         buffer = larger;
         filled = fill(source, &mut buffer).await;
     }
-    let is_logged = match filled {
-        Filled::Full => false,
-        Filled::Ended => buffer.len() <= logged_max_bytes,
-        Filled::Broken(_) => buffer.len() <= INLINE_MAX_BYTES,
-    };
-    if is_logged {
-        let stored = StoredFile {
-            memory: (buffer.len() > INLINE_MAX_BYTES).then_some(memory),
-            ..StoredFile::small(store, &*buffer)?
-        };
+    if !matches!(filled, Filled::Full) && buffer.len() <= INLINE_MAX_BYTES {
         return Ok(ReceivedFile {
-            stored,
+            stored: StoredFile::small(store, buffer.to_vec())?,
             broken: filled.broken(),
         });
     }

@@ -7,7 +7,7 @@ use filegrid_store::{
 use filegrid_tree::{Command, Condition, FileContent, FileDigests, NewFile};
 
 use crate::limits::UPLOAD_INLINE_BLOBS_MAX_BYTES;
-use crate::{BufferMemory, CommitError, Memory, ReceivedFile, Source, UploadRoom, UserFiles};
+use crate::{CommitError, Memory, ReceivedFile, Source, UploadRoom, UserFiles};
 
 /// Contents that a request has stored.
 ///
@@ -22,8 +22,6 @@ pub struct UploadBatch {
     inline_bytes: usize,
     /// Memory of `inline_blobs`.
     memory: Memory,
-    /// Memory of the files with several of them, which must not use up the budget of requests.
-    buffers: Vec<BufferMemory>,
     /// Small blobs that are already in the log.
     staged: Vec<StagedBlob>,
     /// Pins that keep the large blobs.
@@ -47,7 +45,6 @@ impl UserFiles {
             inline_blobs: Vec::new(),
             inline_bytes: 0,
             memory: self.memory(),
-            buffers: Vec::new(),
             staged: Vec::new(),
             pins: Vec::new(),
             conditions: Vec::new(),
@@ -68,7 +65,6 @@ impl UploadBatch {
         broken.map_or(Ok(()), Err)?;
         self.length += stored.length();
         self.inline_blobs.extend(stored.inline_blobs);
-        self.buffers.extend(stored.memory);
         self.pins.push(stored.pin);
         Ok(stored.content)
     }
@@ -92,25 +88,19 @@ impl UploadBatch {
     /// If the log is full or fails.
     pub async fn add_small(&mut self, bytes: Vec<u8>) -> Result<FileContent, Error> {
         let (store, association) = (self.files.store(), self.files.association());
-        let length = bytes.len();
-        let (content, blobs) = store.small_content(bytes)?;
-        self.inline_bytes += length;
-        let has_memory = if blobs.len() > 1 {
-            let mut buffer = self.files.buffer_memory();
-            let fits = buffer.fit(length) == length;
-            self.buffers.push(buffer);
-            fits
-        } else {
-            self.memory.charge(length).is_ok()
+        let (content, blob) = store.small_content(bytes)?;
+        let Some(blob) = blob else {
+            return Ok(content);
         };
-        self.inline_blobs.extend(blobs);
+        self.inline_bytes += blob.bytes.len();
+        let has_memory = self.memory.charge(blob.bytes.len()).is_ok();
+        self.inline_blobs.push(blob);
         if self.inline_bytes > UPLOAD_INLINE_BLOBS_MAX_BYTES || !has_memory {
             for blob in std::mem::take(&mut self.inline_blobs) {
                 self.staged.push(store.stage(association, blob).await?);
             }
             self.inline_bytes = 0;
             self.memory.clear();
-            self.buffers.clear();
         }
         Ok(content)
     }

@@ -8,7 +8,7 @@ use filegrid_sha256::Kernel;
 use crate::limits::CHECKSUM_LANES_BUSY_MIN_PERCENT;
 use crate::sha256_of;
 
-/// Kernel of this CPU, if it has one that works. A group of contents takes it at most some 2 ms.
+/// Kernel of this CPU, if it has one that works. A group of contents takes it at most some 600 µs.
 static KERNEL: LazyLock<Option<Kernel>> = LazyLock::new(|| {
     let kernel = Kernel::detect()?;
     let works = passes_self_test(|contents| kernel.hash(contents), kernel.lanes());

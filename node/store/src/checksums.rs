@@ -28,7 +28,7 @@ use super::{FileChunk, OpenFile, Store, StoreError};
 use crate::limits::{
     CHECKSUM_BATCH_BYTES, CHECKSUM_BEGINNINGS_MAX_COUNT, CHECKSUM_QUEUED_MAX_COUNT,
     CHECKSUM_SEARCH_MAX_COUNT, CHECKSUM_SLICE_BYTES, CHECKSUM_TURN_BYTES, CHECKSUMS_PER_CHANGE_MAX_COUNT,
-    INLINE_MAX_BYTES, KNOWN_CONTENTS_MAX_COUNT, LOGGED_MAX_BYTES,
+    INLINE_MAX_BYTES, KNOWN_CONTENTS_MAX_COUNT,
 };
 
 /// Bytes as which a file counts at least, so that the checksums of a turn fit into one change.
@@ -352,12 +352,12 @@ impl Store {
         let first = row.extents.first().filter(|_| sum.sum.length == 0);
         match first.and_then(|first| self.0.shared.early_checksums.take(first)) {
             Some(EarlySum::Beginning(early)) => sum.sum = *early,
-            Some(EarlySum::Whole(sha256, further)) if row.extents.get(1..) == Some(&*further) => {
+            Some(EarlySum::Whole(sha256)) if row.extents.len() == 1 => {
                 sum.sum.length = row.size;
                 known.add_whole(key, sha256);
                 return Ok(FileProgress::Hashed(sha256));
             }
-            Some(EarlySum::Whole(..)) | None => {}
+            Some(EarlySum::Whole(_)) | None => {}
         }
         let hashed = async {
             if let Some(sha256) = sum.sum.finish(row.size, row.crc32) {
@@ -402,43 +402,16 @@ impl Store {
     }
 }
 
-/// Returns all bytes of a file; `None` unless it is small, in the log, and matches its CRC32.
-async fn read_logged(file: &OpenFile) -> Result<Option<Bytes>, StoreError> {
-    let row = &file.row;
-    if row.extents.len() > LOGGED_MAX_BYTES / INLINE_MAX_BYTES {
-        return Ok(None);
-    }
-    let (mut pieces, mut at) = (Vec::new(), 0);
-    while let Some(chunk) = file.content.read_chunk(at, row.size).await? {
-        at += chunk.length();
-        let FileChunk::Bytes(piece) = chunk else {
-            return Ok(None);
-        };
-        pieces.push(piece);
-    }
-    let bytes = match pieces.as_slice() {
-        [only] => only.clone(),
-        several => several.concat().into(),
-    };
-    Ok((at == row.size && crc32fast::hash(&bytes) == row.crc32).then_some(bytes))
-}
-
 impl FileSum {
     /// Reads further slices of the file, until they have `max_bytes` or the file ends.
     ///
-    /// Returns a file without hashing it if it is small and in the log.
+    /// Returns a file without hashing it if one record of the log contains it.
     async fn add(
         &mut self,
         file: &OpenFile,
         key: [u8; 32],
         max_bytes: u64,
     ) -> Result<FileProgress, StoreError> {
-        if self.sum.length == 0
-            && let Some(bytes) = read_logged(file).await?
-        {
-            self.sum.length = file.row.size;
-            return Ok(FileProgress::Read(key, bytes));
-        }
         let (end, mut buffer) = (self.sum.length + max_bytes, None);
         while let Some(piece) = file
             .content
@@ -446,6 +419,12 @@ impl FileSum {
             .await?
         {
             let bytes: &[u8] = match &piece {
+                FileChunk::Bytes(bytes)
+                    if bytes.len() as u64 == file.row.size && crc32fast::hash(bytes) == file.row.crc32 =>
+                {
+                    self.sum.length = file.row.size;
+                    return Ok(FileProgress::Read(key, bytes.clone()));
+                }
                 FileChunk::Bytes(bytes) => bytes,
                 FileChunk::File(chunk) => {
                     let new = || AlignedBuf::with_capacity(CHECKSUM_SLICE_BYTES + BLOCK_BYTES);

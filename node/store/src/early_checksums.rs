@@ -82,15 +82,15 @@ fn key_of(extent: &Extent) -> ExtentKey {
     (extent.blob, extent.offset, extent.length, extent.crc32)
 }
 
-/// Copies of the small files that a shard is about to hash, with their first and further extents.
-pub(crate) type SmallUploads = Sha256Batch<(ExtentKey, Box<[Extent]>), Vec<u8>>;
+/// Copies of the small blobs that a shard is about to hash.
+pub(crate) type SmallUploads = Sha256Batch<ExtentKey, Vec<u8>>;
 
 /// What is known about the bytes of a new extent.
 pub(crate) enum EarlySum {
     /// State after its first bytes, or after all.
     Beginning(Box<PartialSum>),
-    /// SHA-256 of all its bytes and those of some further extents, which cannot be continued.
-    Whole([u8; 32], Box<[Extent]>),
+    /// SHA-256 of all its bytes, which cannot be continued.
+    Whole([u8; 32]),
 }
 
 /// Checksums of the beginnings of new extents. All shards share them.
@@ -124,21 +124,18 @@ impl EarlyChecksums {
         sums.iter_mut().find_map(|sums| sums.remove(&key_of(extent)))
     }
 
-    /// Hashes a small file soon, together with the others of its shard, if that has time for it.
+    /// Hashes a small blob soon, together with the others of its shard, if that has time for it.
     pub(crate) fn hash_later(
         self: &Arc<Self>,
         waiting: &Rc<RefCell<SmallUploads>>,
-        extents: &[Extent],
+        extent: &Extent,
         bytes: &[u8],
     ) {
-        let [first, further @ ..] = extents else { return };
         let before = waiting.borrow().bytes();
         if !Self::has_time_for(before + bytes.len()) {
             return;
         }
-        waiting
-            .borrow_mut()
-            .push((key_of(first), further.into()), bytes.to_vec());
+        waiting.borrow_mut().push(key_of(extent), bytes.to_vec());
         if before > 0 {
             return;
         }
@@ -148,8 +145,8 @@ impl EarlyChecksums {
             let batch = waiting.take();
             let bytes = batch.bytes();
             WAITING_BYTES.set(WAITING_BYTES.get() + bytes);
-            for ((key, further), sha256) in batch.hash_while(shard_load::is_free).await {
-                sums.keep(key, EarlySum::Whole(sha256, further));
+            for (key, sha256) in batch.hash_while(shard_load::is_free).await {
+                sums.keep(key, EarlySum::Whole(sha256));
             }
             WAITING_BYTES.set(WAITING_BYTES.get() - bytes);
         });

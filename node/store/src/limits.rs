@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-/// Largest blob that is stored inline in a record of the log. A download holds it in memory.
-pub const INLINE_MAX_BYTES: usize = 128 << 10;
-/// Largest upload that is stored in the log, as several inline blobs; a larger one gets a file.
+/// Largest blob that is stored inline in a record of the log; a larger one gets a file.
 ///
-/// A file costs some four flushes more, but compaction never has to copy it.
-pub const LOGGED_MAX_BYTES: usize = 3 * INLINE_MAX_BYTES;
+/// Measured: the log is faster up to 512 KiB, but beyond 128 KiB the gain shrinks while compaction copies
+/// more.
+pub const INLINE_MAX_BYTES: usize = 128 << 10;
 /// Size at which a batch of the log is closed, unless it has to wait for the disk anyway.
 ///
 /// Measured: four writes of 256 KiB in flight are as fast as two of 1 MiB, and their replies are spread over

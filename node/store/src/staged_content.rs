@@ -1,6 +1,6 @@
 //! Content that is stored, and that no file refers to yet.
 
-use std::ops::{Deref, Range};
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::{Buf as _, Bytes};
@@ -65,50 +65,35 @@ pub fn content_of(extent: Extent, sha256: Option<[u8; 32]>) -> FileContent {
 }
 
 impl Store {
-    /// Returns content and blobs of a file that is small enough for the log. An empty file has no blob.
+    /// Returns content and blob of a file that is small enough for the log. An empty file has no blob.
     ///
     /// # Errors
     ///
     /// If this start has used up its IDs.
-    pub fn small_content(
-        &self,
-        bytes: impl Deref<Target = [u8]> + Into<Vec<u8>>,
-    ) -> Result<(FileContent, Vec<InlineBlob>), StoreError> {
+    pub fn small_content(&self, bytes: Vec<u8>) -> Result<(FileContent, Option<InlineBlob>), StoreError> {
         let early = &self.0.shared.early_checksums;
         let is_hashed_now = bytes.len() <= CHECKSUM_AT_UPLOAD_MAX_BYTES || early.is_demanded();
         let sha256 = is_hashed_now.then(|| sha256_of(&bytes));
-        let mut extents = Vec::with_capacity(bytes.len().div_ceil(INLINE_MAX_BYTES));
-        for piece in bytes.chunks(INLINE_MAX_BYTES) {
-            extents.push(Extent {
-                blob: self.blob_id()?,
-                offset: 0,
-                length: piece.len() as u64,
-                crc32: crc32fast::hash(piece),
-            });
-        }
-        if sha256.is_none() {
-            early.hash_later(&self.0.small_uploads, &extents, &bytes);
-        }
-        let blob = |extent: &Extent, bytes| InlineBlob {
-            id: extent.blob,
-            bytes,
-        };
-        let (crc32, size, blobs) = if let [only] = extents.as_slice() {
-            (only.crc32, only.length, vec![blob(only, bytes.into())])
-        } else {
-            let pieces = extents.iter().zip(bytes.chunks(INLINE_MAX_BYTES));
-            let blobs = pieces.map(|(extent, piece)| blob(extent, piece.to_vec()));
-            (crc32fast::hash(&bytes), bytes.len() as u64, blobs.collect())
-        };
-        Ok((
-            FileContent {
-                extents,
-                size,
-                crc32,
+        if bytes.is_empty() {
+            let content = FileContent {
+                extents: Vec::new(),
+                size: 0,
+                crc32: 0,
                 sha256,
-            },
-            blobs,
-        ))
+            };
+            return Ok((content, None));
+        }
+        let id = self.blob_id()?;
+        let extent = Extent {
+            blob: id,
+            offset: 0,
+            length: bytes.len() as u64,
+            crc32: crc32fast::hash(&bytes),
+        };
+        if sha256.is_none() {
+            early.hash_later(&self.0.small_uploads, &extent, &bytes);
+        }
+        Ok((content_of(extent, sha256), Some(InlineBlob { id, bytes })))
     }
 
     /// Stores the bytes of another thread, so that a command can refer to them.
@@ -126,10 +111,10 @@ impl Store {
             while let Some(chunk) = bytes.next().await {
                 all.extend_from_slice(&chunk?);
             }
-            let (content, inline_blobs) = self.small_content(all)?;
+            let (content, blob) = self.small_content(all)?;
             return Ok(StagedContent {
                 content,
-                inline_blobs,
+                inline_blobs: blob.into_iter().collect(),
                 pins: PinSet::default(),
             });
         }

@@ -132,10 +132,9 @@ impl<P: AsRef<[u8]> + 'static> FileWriter<P> {
             self.finish().await?;
         }
         let number = self.streams.len();
-        let is_new = number == 0 && self.size() == 0;
         let running = self
             .running
-            .get_or_insert_with(|| WriteStream::start(&self.files, is_new));
+            .get_or_insert_with(|| WriteStream::start(&self.files));
         running.feed.push(packet, data);
         self.pieces
             .put(at, length, ByteSource::New(number), running.length);
@@ -261,20 +260,17 @@ impl<P: AsRef<[u8]> + 'static> FileWriter<P> {
 
     fn keep_stream(&mut self, stored: StoredFile) {
         let files = &self.files;
-        let inline: Vec<_> = stored
-            .inline_blobs
-            .iter()
-            .map(|blob| blob.bytes.as_slice())
-            .collect();
-        let bytes = if inline.is_empty() {
-            Bytes::Large(
-                files
-                    .store()
-                    .read_unpublished(files.association(), &stored.content),
-            )
-        } else {
-            Bytes::Inline(inline.concat())
-        };
+        let inline = stored.inline_blobs.first().map(|blob| blob.bytes.clone());
+        let bytes = inline.map_or_else(
+            || {
+                Bytes::Large(
+                    files
+                        .store()
+                        .read_unpublished(files.association(), &stored.content),
+                )
+            },
+            Bytes::Inline,
+        );
         self.streams.push(Stream { stored, bytes });
     }
 
@@ -461,7 +457,7 @@ impl<P: AsRef<[u8]> + 'static> FileWriter<P> {
             at: 0,
             ahead: (ByteSource::Zero, Ahead::default()),
         };
-        let ReceivedFile { stored, broken } = receive(&mut all, &self.files, false).await?;
+        let ReceivedFile { stored, broken } = receive(&mut all, &self.files).await?;
         broken.map_or(Ok(()), Err)?;
         if let Some(old) = &self.old {
             old.content.verify_rest().await?;
@@ -489,13 +485,13 @@ fn hole() -> Error {
 }
 
 impl<P: AsRef<[u8]> + 'static> WriteStream<P> {
-    fn start(files: &UserFiles, is_new: bool) -> Self {
+    fn start(files: &UserFiles) -> Self {
         let files = files.clone();
         let feed = Rc::new(WriteQueue::new());
         let (sender, arrived) = oneshot::channel();
         let mut fed = WriteQueueReader::new(Rc::clone(&feed), files.client().protocol.into());
         uring::spawn(async move {
-            let arrived = receive(&mut fed, &files, is_new).await;
+            let arrived = receive(&mut fed, &files).await;
             // The session may have dropped the file.
             let _ = sender.send(arrived);
         });

@@ -15,7 +15,7 @@ use crate::ActiveUpload;
 /// Returns true if the quota has no room for a file of this length.
 fn is_refused(life: &mut Life, source: &ChangeSource, length: usize) -> bool {
     let store = life.stores[usize::from(LOG)].clone();
-    let (content, blobs) = store.small_content(vec![7; length]).unwrap();
+    let (content, blob) = store.small_content(vec![7; length]).unwrap();
     let file = NewFile {
         path: TreePath::parse("/b").unwrap(),
         content,
@@ -26,7 +26,13 @@ fn is_refused(life: &mut Life, source: &ChangeSource, length: usize) -> bool {
         files: vec![file],
         make_parents: true,
     };
-    let done = store.commit(association(LOG), source.clone(), command, blobs, Vec::new());
+    let done = store.commit(
+        association(LOG),
+        source.clone(),
+        command,
+        blob.into_iter().collect(),
+        Vec::new(),
+    );
     matches!(life.pool.run_until(done), Err(StoreError::Quota(_)))
 }
 

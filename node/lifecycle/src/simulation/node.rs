@@ -161,7 +161,7 @@ impl Node {
     }
 
     pub(crate) async fn upload(&self, path: &str, bytes: &Bytes, mtime: Option<i64>, bin: BinPolicy) {
-        let (content, blobs) = self.store.small_content(bytes.to_vec()).unwrap();
+        let (content, blob) = self.store.small_content(bytes.to_vec()).unwrap();
         let file = NewFile {
             path: TreePath::from_walk(path),
             content,
@@ -172,7 +172,9 @@ impl Node {
             files: vec![file],
             make_parents: true,
         };
-        self.commit(publish, bin, blobs).await.unwrap();
+        self.commit(publish, bin, blob.into_iter().collect())
+            .await
+            .unwrap();
     }
 
     async fn commit(

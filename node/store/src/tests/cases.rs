@@ -362,7 +362,7 @@ fn a_hot_file_is_read_from_its_file_in_memory() {
     let (key, body) = (association(LOG), body(1, 25_000));
     let (store, path) = (life.store_of(key).clone(), TreePath::parse("/a").unwrap());
     life.pool.run_until(async {
-        let (content, blobs) = store.small_content(body.bytes.clone()).unwrap();
+        let (content, blob) = store.small_content(body.bytes.clone()).unwrap();
         let file = NewFile {
             path: path.clone(),
             content,
@@ -373,7 +373,7 @@ fn a_hot_file_is_read_from_its_file_in_memory() {
             files: vec![file],
             make_parents: true,
         };
-        let published = store.commit(key, Protocol::Api, command, blobs, Vec::new());
+        let published = store.commit(key, Protocol::Api, command, Vec::from_iter(blob), Vec::new());
         published.await.unwrap();
         for round in 0..4 {
             let content = store.open_to_read(key, &path).unwrap().content;

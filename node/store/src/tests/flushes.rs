@@ -1,4 +1,4 @@
-//! Tests that pictures go to the log, share its flushes, and survive power cuts in its long batches.
+//! Tests that small uploads share the flushes of the log, and survive power cuts in its long batches.
 
 use filegrid_tree::{Command, NewFile, Precondition, Protocol, TreePath};
 use futures::future::join_all;
@@ -9,9 +9,8 @@ use crate::kv::MemoryStore;
 use crate::limits::BATCH_TARGET_BYTES;
 use crate::log::LogOptions;
 use crate::simulation::life::{Life, OPTIONS, association};
-use crate::{ChecksumJob, sha256_of};
 
-const PICTURE_BYTES: usize = 300_000;
+const PICTURE_BYTES: usize = 100_000;
 
 fn open(disk: &SimDisk, rows: &MemoryStore) -> Life {
     let options = LogOptions {
@@ -34,7 +33,7 @@ fn content(number: u64, length: usize) -> Vec<u8> {
 fn upload(life: &mut Life, count: u64, length: usize) -> Vec<bool> {
     let store = life.store_of(association(0)).clone();
     let upload = async |number| {
-        let (content, blobs) = store.small_content(content(number, length)).unwrap();
+        let (content, blob) = store.small_content(content(number, length)).unwrap();
         let file = NewFile {
             path: TreePath::parse(&format!("/{number}")).unwrap(),
             content,
@@ -45,7 +44,13 @@ fn upload(life: &mut Life, count: u64, length: usize) -> Vec<bool> {
             files: vec![file],
             make_parents: false,
         };
-        let published = store.commit(association(0), Protocol::Api, command, blobs, Vec::new());
+        let published = store.commit(
+            association(0),
+            Protocol::Api,
+            command,
+            Vec::from_iter(blob),
+            Vec::new(),
+        );
         published.await.is_ok()
     };
     life.pool.run_until(join_all((0..count).map(upload)))
@@ -54,7 +59,7 @@ fn upload(life: &mut Life, count: u64, length: usize) -> Vec<bool> {
 #[test]
 fn waiting_uploads_share_their_flushes() {
     // Four short batches keep the disk busy, and the other uploads fit into two long ones.
-    for (count, length, flushes) in [(1, PICTURE_BYTES, 1), (16, PICTURE_BYTES, 6), (48, 100_000, 6)] {
+    for (count, length, flushes) in [(1, PICTURE_BYTES, 1), (48, PICTURE_BYTES, 6)] {
         let disk = SimDisk::new(1, Faults::default());
         let mut life = open(&disk, &MemoryStore::default());
         let before = disk.operations();
@@ -73,7 +78,7 @@ fn a_power_cut_leaves_pictures_whole_or_unacknowledged() {
             crash_at: Some(1 + seed % 7),
             ..Faults::default()
         });
-        let acknowledged = upload(&mut life, 16, PICTURE_BYTES);
+        let acknowledged = upload(&mut life, 48, PICTURE_BYTES);
         drop(life);
         let mut life = open(&disk.power_cycle(Faults::default()), &MemoryStore::default());
         let store = life.store_of(association(0)).clone();
@@ -87,18 +92,4 @@ fn a_power_cut_leaves_pictures_whole_or_unacknowledged() {
             assert!(is_right, "seed {seed}, picture {number}");
         }
     }
-}
-
-#[test]
-fn the_job_hashes_all_blobs_of_a_picture() {
-    let mut life = open(&SimDisk::new(1, Faults::default()), &MemoryStore::default());
-    upload(&mut life, 1, PICTURE_BYTES);
-    let store = life.store_of(association(0)).clone();
-    life.pool
-        .run_until(store.hash_some_files(&mut ChecksumJob::default()))
-        .unwrap();
-    let file = store
-        .open(association(0), &TreePath::parse("/0").unwrap())
-        .unwrap();
-    assert_eq!(file.row.sha256, Some(sha256_of(&content(0, PICTURE_BYTES))));
 }

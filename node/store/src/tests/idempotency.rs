@@ -40,8 +40,8 @@ async fn upload(store: &Store, number: u8) -> Result<(), StoreError> {
         key: Some(Box::new(used)),
         ..Protocol::Api.into()
     };
-    let (content, blobs) = store.small_content(vec![number; 5000])?;
-    let path = format!("/{number}");
+    let (content, blob) = store.small_content(vec![number; 5000])?;
+    let (path, blobs) = (format!("/{number}"), Vec::from_iter(blob));
     let info = UploadInfo {
         path,
         creator: "AK_1".to_owned(),

@@ -158,20 +158,20 @@ struct Arrived {
 }
 
 async fn arrived(store: &Store, bytes: &[u8]) -> Result<Arrived, StoreError> {
-    let (content, blobs, pin) = if bytes.len() <= INLINE_MAX_BYTES {
-        let (content, blobs) = store.small_content(bytes.to_vec())?;
-        (content, blobs, PinSet::default())
+    let (content, blob, pin) = if bytes.len() <= INLINE_MAX_BYTES {
+        let (content, blob) = store.small_content(bytes.to_vec())?;
+        (content, blob, PinSet::default())
     } else {
         let mut writer = store.blob_writer(association(LOG)).await?;
         let mut buffer = AlignedBuf::with_capacity(bytes.len());
         buffer.append(bytes);
         writer.write(buffer).await?;
         let (extent, pin) = writer.finish().await?;
-        (content_of(extent, None), Vec::new(), pin)
+        (content_of(extent, None), None, pin)
     };
     Ok(Arrived {
         content,
-        inline_blobs: blobs,
+        inline_blobs: blob.into_iter().collect(),
         _pin: pin,
     })
 }

@@ -18,7 +18,7 @@ const BEGIN: DownloadCount = DownloadCount::Begin { max: Some(3) };
 
 /// Uploads a file by a share link that takes 3 files and 100 bytes.
 async fn upload(store: &Store, name: &str, bytes: usize) -> Result<ChangeId, StoreError> {
-    let (content, blobs) = store.small_content(vec![7; bytes])?;
+    let (content, blob) = store.small_content(vec![7; bytes])?;
     let file = NewFile {
         path: TreePath::parse(name).unwrap(),
         content,
@@ -44,6 +44,7 @@ async fn upload(store: &Store, name: &str, bytes: usize) -> Result<ChangeId, Sto
         files: vec![file],
         make_parents: true,
     };
+    let blobs = blob.into_iter().collect();
     store
         .commit(association(LOG), source, publish, blobs, Vec::new())
         .await

@@ -10,14 +10,14 @@ mod receive_buffer;
 use filegrid_base::error::Error;
 use filegrid_base::error_code::ErrorCode;
 use filegrid_base::metrics;
-use filegrid_files::{INLINE_MAX_BYTES, LOGGED_MAX_BYTES, UploadBatch, UploadRoom, UserFiles};
+use filegrid_files::{UploadBatch, UploadRoom, UserFiles};
 use filegrid_http::exchange::Exchange;
 use filegrid_http::multipart::{MultipartError, MultipartParser, ParserEvent, PartHead};
 use filegrid_tree::{FileContent, TreePath};
 
 use self::part::{OpenPart, PartContent};
 use self::receive_buffer::ReceiveBuffer;
-use crate::limits::{FIELD_NAME_MAX_BYTES, FORM_LOGGED_MAX_BYTES, PARTS_MAX_COUNT};
+use crate::limits::{FIELD_NAME_MAX_BYTES, PARTS_MAX_COUNT};
 use crate::request::path_lists::PathMemory;
 
 /// Memory of a file without its names: its entry in a list that grows, its extent and its blob.
@@ -92,10 +92,6 @@ impl MultipartUpload {
     ) -> Result<(), Error> {
         let mut parser = MultipartParser::new(boundary);
         let mut buffer = ReceiveBuffer::new(exchange.body_remaining(), files.buffer_memory());
-        let logged_max_bytes = match exchange.body_remaining() {
-            Some(..=FORM_LOGGED_MAX_BYTES) => LOGGED_MAX_BYTES,
-            Some(_) | None => INLINE_MAX_BYTES,
-        };
         let mut gathered = files.buffer_memory();
         let mut open: Option<OpenPart> = None;
         loop {
@@ -127,14 +123,8 @@ impl MultipartUpload {
                             // The text, and the mappings that are parsed of it.
                             self.memory.charge(4 * consumed)?;
                         }
-                        part.payload(
-                            &mut buffer,
-                            consumed,
-                            &self.batch,
-                            &mut gathered,
-                            logged_max_bytes,
-                        )
-                        .await?;
+                        part.payload(&mut buffer, consumed, &self.batch, &mut gathered)
+                            .await?;
                     }
                 }
                 ParserEvent::PartEnd { consumed } => {

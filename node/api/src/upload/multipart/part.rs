@@ -2,7 +2,6 @@
 
 use filegrid_base::error::Error;
 use filegrid_base::error_code::ErrorCode;
-use filegrid_base::limits::BLOCK_BYTES;
 use filegrid_base::metrics;
 use filegrid_base::uring::AlignedBuf;
 use filegrid_files::limits::BUFFER_MIN_BYTES;
@@ -89,21 +88,15 @@ impl OpenPart {
 
     /// Consumes the next `bytes` of the receive buffer as payload.
     ///
-    /// `memory` is that of a file that may still fit into the log, which takes `logged_max_bytes`.
+    /// `memory` is that of a file that may still fit into the log.
     pub(super) async fn payload(
         &mut self,
         buffer: &mut ReceiveBuffer,
         bytes: usize,
         batch: &UploadBatch,
         memory: &mut BufferMemory,
-        logged_max_bytes: usize,
     ) -> Result<(), Error> {
         let max_bytes = match &self.target {
-            Target::Gathered(gathered) if gathered.len() + bytes > INLINE_MAX_BYTES => {
-                // If memory is short, the budget may grant less than the file has already.
-                let held_bytes = gathered.len().next_multiple_of(BLOCK_BYTES);
-                memory.fit(logged_max_bytes).max(held_bytes)
-            }
             Target::Gathered(gathered) if gathered.len() + bytes > BUFFER_MIN_BYTES => {
                 memory.fit(INLINE_MAX_BYTES)
             }
@@ -133,7 +126,7 @@ impl OpenPart {
                     let wanted = if ends_here {
                         gathered.len() + bytes
                     } else {
-                        max_bytes.max(INLINE_MAX_BYTES)
+                        INLINE_MAX_BYTES
                     };
                     gathered.reserve_exact(wanted - gathered.len());
                 }
@@ -154,7 +147,6 @@ impl OpenPart {
                     .payload_copied
                     .add((max_bytes + bytes - taken) as u64);
                 writer.write(first).await?;
-                memory.fit(max_bytes.min(INLINE_MAX_BYTES));
                 self.target = Target::Large(writer);
                 Ok(())
             }
