@@ -85,6 +85,8 @@ await withBrowser(async (browser) => {
   await page.getByRole("row").filter({ hasText: "Job done" }).waitFor();
   await checkState(page, "timeline of a file");
   await goTo(page, "Flows");
+  // The timeline has links to the flow too, and stays until the next page is loaded.
+  await heading(page, "Flows");
   await page.getByRole("link", { name: "Orders of Globex" }).click();
   await page.locator(".legend").waitFor();
   await checkState(page, "flow of a month");
