@@ -57,6 +57,13 @@ def volume(kind: str, mib: int) -> Iterator[Path]:
             subprocess.run(["umount", "--lazy", mounted], check=True)
 
 
+def device_written_bytes(mounted: Path) -> int:
+    """Returns the bytes that the device of a volume has written so far, after a flush."""
+    subprocess.run(["sync", "--file-system", mounted], check=True)
+    device = subprocess.check_output(["findmnt", "-no", "SOURCE", mounted], text=True).strip()
+    return 512 * int(Path("/sys/block", Path(device).name, "stat").read_text().split()[6])
+
+
 class Node:
     """A `filegrid` whose `DATA` is on the volume, with an account for the cameras and no bin."""
 
@@ -124,6 +131,7 @@ class Camera:
     name: str
     share_bytes: int
     chance: random.Random
+    only_pictures: bool
     # Each file is a range of CONTENT: its offset and its length.
     files: dict[str, tuple[int, int]] = field(default_factory=dict)
     written_bytes: int = 0
@@ -141,9 +149,11 @@ class Camera:
         log = f"{self.name}/log"
         end = self.files.get(log, (0, 0))[1]
         kind = self.chance.random()
-        if kind < 0.15 and end < len(CONTENT) // 2:
+        if self.only_pictures:
+            length, path = self.chance.randint(250_000, 350_000), f"{self.name}/{self.uploads}.jpg"
+        elif kind < 0.15 and end < len(CONTENT) // 2:
             return "APPE", log, end, self.chance.randint(80, 20_000)
-        if kind < 1 - self.clip_part:
+        elif kind < 1 - self.clip_part:
             length = self.chance.randint(20_000, 120_000) if kind < 0.8 else self.chance.randint(150_000, 400_000)
             path = f"{self.name}/{self.uploads}.jpg"
         else:
@@ -239,7 +249,7 @@ def split_error(node: Node, empty_bytes: int) -> float:
     return abs(owned_bytes / (shutil.disk_usage(node.data).used - empty_bytes) - 1)
 
 
-def measure(program: Path, kind: str, mib: int, volumes: int) -> bool:
+def measure(program: Path, kind: str, mib: int, volumes: int, only_pictures: bool) -> bool:
     with volume(kind, mib) as mounted:
         empty_bytes = shutil.disk_usage(mounted).used
         node = Node(program, mounted)
@@ -247,11 +257,13 @@ def measure(program: Path, kind: str, mib: int, volumes: int) -> bool:
             time.sleep(3)
             usable_bytes = shutil.disk_usage(mounted).free - LOW_WATER_MIB * MIB
             share_bytes = int(usable_bytes * LIVE_PART / CAMERAS)
-            cameras = [Camera(f"camera-{seed}", share_bytes, random.Random(seed)) for seed in range(CAMERAS)]
+            cameras = [
+                Camera(f"camera-{seed}", share_bytes, random.Random(seed), only_pictures) for seed in range(CAMERAS)
+            ]
             for name in ["clips", *(camera.name for camera in cameras)]:
                 node.api("POST", "/api/mkdir", {"Params": f"/{name}"})
             rule = node.api("POST", "/retention", {"path": "/clips", "action": "delete", "olderThanDays": 0})["id"]
-            errors = []
+            errors, written_before = [], device_written_bytes(mounted)
             for number in range(1, volumes + 1):
                 has_given_up = all(len(camera.refusals) >= REFUSALS_MAX for camera in cameras)
                 kills = has_given_up or number % VOLUMES_PER_KILL == 0
@@ -264,14 +276,17 @@ def measure(program: Path, kind: str, mib: int, volumes: int) -> bool:
                     run_retention(node, rule, cameras)
                 if has_given_up:
                     break
+            written_bytes = device_written_bytes(mounted) - written_before
             differing = sum(camera.count_differing(node) for camera in cameras)
         finally:
             node.kill()
     refusals = [refusal for camera in cameras for refusal in camera.refusals]
+    stored_bytes = max(1, sum(camera.written_bytes for camera in cameras))
     print(
         f"| {kind} | {usable_bytes // MIB} | {sum(camera.uploads for camera in cameras):,} | {len(refusals)} "
         f"| {max(camera.longest_s for camera in cameras):.1f} | {differing} "
-        f"| {statistics.median(errors):.1%} ({min(errors):.1%}–{max(errors):.1%}) |",
+        f"| {statistics.median(errors):.1%} ({min(errors):.1%}–{max(errors):.1%}) "
+        f"| {written_bytes / stored_bytes:.2f} |",
         flush=True,
     )
     for refusal in sorted(set(refusals)):
@@ -285,10 +300,17 @@ def main() -> int:
     parser.add_argument("--filesystems", default="ext4,xfs,btrfs")
     parser.add_argument("--mib", type=int, default=1280, help="size of the volume")
     parser.add_argument("--volumes", type=int, default=20, help=f"times that it is written, from {VOLUMES_PER_KILL}")
+    parser.add_argument("--pictures", action="store_true", help="send only pictures of 250 to 350 KB")
     options = parser.parse_args()
-    print("| filesystem | usable MiB | uploads | refused | longest upload, s | differing files | error of the split |")
-    print("|---|---:|---:|---:|---:|---:|---:|", flush=True)
-    results = [measure(options.program, kind, options.mib, options.volumes) for kind in options.filesystems.split(",")]
+    print(
+        "| filesystem | usable MiB | uploads | refused | longest upload, s | differing files | error of the split "
+        "| bytes written/byte |"
+    )
+    print("|---|---:|---:|---:|---:|---:|---:|---:|", flush=True)
+    results = [
+        measure(options.program, kind, options.mib, options.volumes, options.pictures)
+        for kind in options.filesystems.split(",")
+    ]
     return 0 if all(results) else 1
 
 
