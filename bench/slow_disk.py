@@ -1,11 +1,12 @@
 #!/usr/bin/python3
 """Runs a command while a directory is an empty ext4 filesystem on a slow disk. Needs root and python3-fusepy.
 
-The disk is a loop device on a FUSE file. It serves one request at a time, and delays each flush and each read.
+The disk is a loop device on a FUSE file in memory. It serves one request at a time, and delays flushes and reads.
 """
 
 import argparse
 import importlib
+import mmap
 import multiprocessing
 import os
 import stat
@@ -22,7 +23,7 @@ from pathlib import Path
 class SlowFile:
     """FUSE operations for a mount point that is one file."""
 
-    descriptor: int
+    memory: mmap.mmap
     read_s: float
     flush_s: float
     use_ns = True
@@ -31,14 +32,15 @@ class SlowFile:
         return getattr(self, operation)(*arguments)
 
     def getattr(self, _handle: int | None) -> dict[str, int]:
-        return {"st_mode": stat.S_IFREG, "st_size": os.lseek(self.descriptor, 0, os.SEEK_END)}
+        return {"st_mode": stat.S_IFREG, "st_size": len(self.memory)}
 
     def read(self, length: int, position: int, _handle: int) -> bytes:
         time.sleep(self.read_s)
-        return os.pread(self.descriptor, length, position)
+        return self.memory[position : position + length]
 
     def write(self, content: bytes, position: int, _handle: int) -> int:
-        return os.pwrite(self.descriptor, content, position)
+        self.memory[position : position + len(content)] = content
+        return len(content)
 
     def fsync(self, *_arguments: int) -> None:
         time.sleep(self.flush_s)
@@ -49,13 +51,12 @@ def mount(stack: ExitStack, options: argparse.Namespace) -> None:
     fuse = importlib.import_module("fusepy").FUSE
     options.directory.mkdir(parents=True, exist_ok=True)
     image = stack.enter_context(tempfile.NamedTemporaryFile(dir=options.directory.parent))  # noqa: SIM115
-    image.truncate(options.gib << 30)
-    # A lazy initialisation would write during the measurement.
-    subprocess.run(["mkfs.ext4", "-qE", "lazy_itable_init=0", image.name], check=True)
-    file = SlowFile(image.fileno(), options.read_ms / 1000, options.flush_ms / 1000)
     flags = dict.fromkeys(["foreground", "nothreads", "direct_io", "big_writes"], True)
 
     def serve() -> None:
+        # Allocating pages during the measurement would cost more CPU than all other work of the disk.
+        memory = mmap.mmap(-1, options.gib << 30, mmap.MAP_PRIVATE | mmap.MAP_POPULATE)
+        file = SlowFile(memory, options.read_ms / 1000, options.flush_ms / 1000)
         # After Ctrl-C the filesystem still needs its disk to unmount.
         os.setsid()
         fuse(file, image.name, nonempty=True, **flags)
@@ -67,6 +68,8 @@ def mount(stack: ExitStack, options: argparse.Namespace) -> None:
             sys.exit("cannot mount a FUSE file; run this as root")
         time.sleep(0.05)
     stack.callback(subprocess.run, ["umount", "--lazy", image.name], check=True)
+    # A lazy initialisation would write during the measurement.
+    subprocess.run(["mkfs.ext4", "-qE", "lazy_itable_init=0,nodiscard", image.name], check=True)
     subprocess.run(["mount", "-o", "loop", image.name, options.directory], check=True)
     stack.callback(subprocess.run, ["umount", "--lazy", options.directory], check=True)
 
@@ -76,8 +79,8 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--flush-ms", type=float, default=5, help="delay of a flush (default: 5)")
     parser.add_argument("--read-ms", type=float, default=1, help="delay of a read (default: 1)")
-    parser.add_argument("--gib", type=int, default=8, help="size of the disk (default: 8)")
-    parser.add_argument("directory", type=Path, help="mount point; the image lies beside it")
+    parser.add_argument("--gib", type=int, default=6, help="size of the disk, taken from memory (default: 6)")
+    parser.add_argument("directory", type=Path, help="mount point")
     parser.add_argument("program")
     parser.add_argument("arguments", nargs=argparse.REMAINDER)
     options = parser.parse_args()

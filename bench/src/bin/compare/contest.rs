@@ -1,6 +1,7 @@
 //! Measurement of the rows on all servers in turn, in several rounds.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,16 +9,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use loadtest::profile::Operation;
 use serde::{Deserialize, Serialize};
 
-use crate::metric::{Rounds, Sample};
+use crate::metric::{Metric, Rounds, Sample};
 use crate::rows::{Row, Transfer, Work};
-use crate::servers::{Endpoint, Role, RunningServer, ServerEnvironment, ServerKind, Service};
+use crate::servers::{Role, RunningServer, ServerEnvironment, ServerKind, Service};
 use crate::transfer::{self, Round};
-use crate::{listing, memory, network, proposals, resume};
+use crate::{disk, listing, memory, network, stream};
 
-/// Minimum size of uploads that are deleted after each round, to free disk space.
-///
-/// Smaller ones stay to the end, because ext4 is slower after many deletes.
-const LARGE_BYTES: u64 = 1 << 20;
+/// Divisor of the number of uploads in the warm-up round.
+const WARM_UP_DIVISOR: u64 = 4;
+/// Size of uploads above which plain files are truncated after each round, not only after the row.
+const KEPT_MAX_BYTES: u64 = 64 << 10;
 
 /// Results of a server in a row.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -53,9 +54,12 @@ pub(crate) struct Contest<'a> {
     rounds: usize,
     /// Running servers by name.
     running: BTreeMap<&'static str, RunningServer>,
-    /// Directory of the last start of each server.
+    /// Directory of each server that was started for the current row.
     directories: BTreeMap<&'static str, PathBuf>,
-    service: Option<Service>,
+    /// Used bytes of the filesystem before the first row.
+    first_used_bytes: u64,
+    /// Most used bytes of the filesystem after any turn of a server.
+    peak_used_bytes: u64,
     started: usize,
     /// Set by a signal that requests the end.
     interrupted: Arc<AtomicBool>,
@@ -73,133 +77,114 @@ impl<'a> Contest<'a> {
         interrupted: &Arc<AtomicBool>,
     ) -> Self {
         Self {
+            first_used_bytes: disk::used_bytes(&place.directory),
+            peak_used_bytes: 0,
             kinds,
             place,
             rounds,
             running: BTreeMap::new(),
             directories: BTreeMap::new(),
-            service: None,
             started: 0,
             interrupted: Arc::clone(interrupted),
         }
     }
 
-    /// Measures a row. Errors of a server are stored in its entry.
+    /// Measures a row on new servers. Errors of a server are stored in its entry.
     pub(crate) fn measure(&mut self, row: Row) -> RowResults {
+        let (all, once) = (0..=self.rounds, 1..=1);
         let entries = match row.work {
-            Work::Transfer(of) | Work::Cold(of) => self.transfers(&row, of),
-            // The delay line must never change the network of the machine.
-            Work::Distant(_) if !network::is_inside() => Vec::new(),
-            Work::Distant(of) => {
-                // The link sets the pace, so further rounds would repeat the first.
-                let rounds = std::mem::replace(&mut self.rounds, 1);
-                let entries = self.transfers(&row, of);
-                self.rounds = rounds;
-                entries
-            }
-            Work::Resume => {
-                let mut seen = resume::FirstArchive::default();
-                self.each(Some(Service::Http), &mut |contest, kind, round| {
-                    let server = contest.server(kind)?;
-                    resume::measure(server, kind.role, round, &mut seen)
+            Work::Transfer(of) | Work::Cold(of) | Work::Stream(of) => {
+                self.each(Some(of.service), all, &mut |contest, kind, round| {
+                    contest.transfer(&row, of, kind, round)
                 })
             }
-            Work::Listing { files } => self.each(Some(Service::Http), &mut |contest, kind, round| {
-                let server = contest.server(kind)?;
-                listing::measure(server, kind, files, round)
+            // The delay line must never change the network of the machine.
+            Work::Distant(_) if !network::is_inside() => Vec::new(),
+            // The link sets the pace, so further rounds would repeat the first.
+            Work::Distant(of) => self.each(Some(of.service), 0..=1, &mut |contest, kind, round| {
+                contest.transfer(&row, of, kind, round)
             }),
-            Work::StartUp => self.each(None, &mut |contest, kind, _| contest.start_up(kind)),
-            // All servers have started before the first is measured.
-            Work::Idle => self.each(None, &mut |contest, kind, _| memory::idle(contest.server(kind)?)),
-            Work::Connections(service, count) => self.each(Some(service), &mut |contest, kind, _| {
-                contest.running.clear();
-                memory::connections(contest.server(kind)?, service, count)
+            Work::Listing { files } => self.each(Some(Service::Http), all, &mut |contest, kind, round| {
+                // No other server lists a tree in one response.
+                if kind.role == Role::Peer {
+                    return Ok(None);
+                }
+                listing::measure(contest.server(kind)?, files, round)
             }),
-            Work::Proposals { clients } => {
-                self.running.clear();
-                proposals::measure(clients, self.rounds, &self.place.directory)
-            }
+            Work::StartUp => self.each(None, once, &mut |contest, kind, _| contest.start_up(kind)),
+            Work::Idle => self.each(None, once, &mut |contest, kind, _| {
+                memory::idle(&contest.start(kind)?)
+            }),
+            Work::Connections(service, count) => self.each(Some(service), once, &mut |contest, kind, _| {
+                memory::connections(&contest.start(kind)?, service, count)
+            }),
         };
+        self.running.clear();
+        for directory in std::mem::take(&mut self.directories).values() {
+            disk::free(directory).unwrap_or_else(|why| print_progress(&why));
+        }
+        rustix::fs::sync();
         RowResults { row, entries }
     }
 
-    /// Stops all running servers.
-    pub(crate) fn end(&mut self) {
-        self.running.clear();
+    /// Returns the most disk space that the rows have used at a time.
+    pub(crate) fn peak_bytes(&self) -> u64 {
+        self.peak_used_bytes.saturating_sub(self.first_used_bytes)
     }
 
-    fn transfers(&mut self, &Row { id, work, .. }: &Row, of: Transfer) -> Vec<Entry> {
-        let (is_distant, is_cold) = (matches!(work, Work::Distant(_)), matches!(work, Work::Cold(_)));
+    fn note_disk_use(&mut self) {
+        self.peak_used_bytes = self.peak_used_bytes.max(disk::used_bytes(&self.place.directory));
+    }
+
+    /// Runs one round of transfers with one server.
+    fn transfer(&mut self, row: &Row, of: Transfer, kind: &ServerKind, round: usize) -> RoundResult {
+        if let (Work::Cold(_), Some(directory)) = (row.work, self.directories.get(kind.name)) {
+            disk::evict(directory)?;
+        }
+        let directory = self.place.directory.clone();
+        let server = self.server(kind)?;
+        let Some(door) = server.door(of.service, of.operation) else {
+            return Ok(None);
+        };
         let is_upload = of.operation == Operation::Upload;
-        let entries = self.each(Some(of.service), &mut |contest, kind, round| {
-            if let Some(directory) = contest.directories.get(kind.name).filter(|_| is_cold) {
-                evict(directory).map_err(|error| format!("cannot empty the page cache: {error}"))?;
-            }
-            let server = contest.server(kind)?;
-            let Some(door) = server.door(of.service, of.operation) else {
-                return Ok(None);
-            };
-            let of = of.divided_by(kind.divisor);
-            let root = root(id, of, round);
-            let how = Round {
-                root: &root,
-                is_prepared: round > 0 && !is_upload,
-                verify: round == 0,
-            };
-            if how.is_prepared && !is_cold {
-                // Some machines drop cached pages that were not used for a minute.
-                transfer::measure(server, door, of, how)?;
-            }
-            let sample = if is_distant && round > 0 {
-                transfer::measure_distant(server, door, of, how)
-            } else {
-                transfer::measure(server, door, of, how)
-            };
-            if is_upload && of.bytes >= LARGE_BYTES && kind.deletes_directories {
-                clean(server, door, of, &root);
-            }
-            sample.map(Some)
-        });
-        for kind in self.kinds.clone() {
-            let Some(server) = self.running.get(kind.name) else {
-                continue;
-            };
-            let Some(door) = server.door(of.service, of.operation) else {
-                continue;
-            };
-            if kind.deletes_directories && !is_upload {
-                clean(server, door, of, &root(id, of, 0));
-            } else if !kind.deletes_directories && of.bytes >= LARGE_BYTES {
-                self.discard(kind);
-            }
+        let mut of = of.divided_by(kind.divisor);
+        if is_upload && round == 0 {
+            of.requests = of.requests.div_ceil(WARM_UP_DIVISOR);
         }
-        entries
-    }
-
-    /// Stops a server and deletes all its data, to free disk space.
-    fn discard(&mut self, kind: &ServerKind) {
-        self.running.remove(kind.name);
-        if let Some(directory) = self.directories.remove(kind.name)
-            && let Err(error) = std::fs::remove_dir_all(&directory)
+        let how = Round {
+            root: &root(row.id, of, round),
+            is_prepared: round > 0 && !is_upload,
+            verify: round == 0,
+        };
+        let written_before = disk::written_bytes(&directory).filter(|_| is_upload);
+        let mut sample = match row.work {
+            Work::Distant(_) if round > 0 => transfer::measure_distant(server, door, of, how),
+            Work::Stream(_) => stream::measure(server, door, of, how),
+            _ => transfer::measure(server, door, of, how),
+        }?;
+        if let Some((before, after)) = written_before.zip(disk::written_bytes(&directory)) {
+            let written = after.saturating_sub(before) as f64;
+            sample.insert(Metric::WrittenPerByte, written / (of.bytes * of.requests) as f64);
+        }
+        if is_upload
+            && of.bytes > KEPT_MAX_BYTES
+            && let Some(files) = server.files.clone()
         {
-            print_progress(&format!("  cannot delete {}: {error}", directory.display()));
+            self.note_disk_use();
+            disk::free(&files)?;
         }
-        rustix::fs::sync();
+        Ok(Some(sample))
     }
 
     /// Runs `one` for all servers of a service in turn, or for all servers, in each round.
     ///
-    /// There is one round more than `rounds`. The first is the warm-up and does not count.
+    /// Round 0 is the warm-up and does not count.
     fn each(
         &mut self,
         service: Option<Service>,
+        rounds: RangeInclusive<usize>,
         one: &mut dyn FnMut(&mut Self, &ServerKind, usize) -> RoundResult,
     ) -> Vec<Entry> {
-        // Servers that were used for another service hold memory from it and may have background work.
-        if self.service != service {
-            self.running.clear();
-            self.service = service;
-        }
         let kinds = self.kinds.clone();
         let takes_part = |kind: &&&ServerKind| match service {
             Some(service) => kind.speaks.contains(&service),
@@ -210,7 +195,7 @@ impl<'a> Contest<'a> {
             .filter(takes_part)
             .map(|kind| (*kind, entry(kind)))
             .collect();
-        for round in 0..=self.rounds {
+        for round in rounds {
             entries.retain_mut(|(kind, entry)| {
                 if entry.failed.is_some() || self.interrupted.load(Ordering::Relaxed) {
                     return true;
@@ -218,6 +203,7 @@ impl<'a> Contest<'a> {
                 let done = one(self, kind, round);
                 // Writes back the server's dirty pages now, so that they do not burden the next server.
                 rustix::fs::sync();
+                self.note_disk_use();
                 match done {
                     Ok(None) => return false,
                     Ok(Some(sample)) if round > 0 => entry.rounds.add(sample),
@@ -254,12 +240,11 @@ impl<'a> Contest<'a> {
     }
 
     fn start_up(&mut self, kind: &ServerKind) -> RoundResult {
-        self.running.clear();
         let server = self.start(kind)?;
         let cpu = loadtest::process::cpu_seconds(server.pid)?;
         Ok(Some(Sample::from([
-            (crate::metric::Metric::Seconds, server.started_after.as_secs_f64()),
-            (crate::metric::Metric::CpuSeconds, cpu),
+            (Metric::Seconds, server.started_after.as_secs_f64()),
+            (Metric::CpuSeconds, cpu),
         ])))
     }
 }
@@ -290,34 +275,6 @@ fn root(id: &str, of: Transfer, round: usize) -> String {
     match of.operation {
         Operation::Upload => format!("/{id}-{round}"),
         _ => format!("/{id}"),
-    }
-}
-
-/// Removes the content of all files below a directory from the page cache. It must be on the disk.
-fn evict(directory: &Path) -> std::io::Result<()> {
-    for entry in std::fs::read_dir(directory)? {
-        let path = entry?.path();
-        // The server may delete a file meanwhile.
-        if path.is_dir() {
-            evict(&path)?;
-        } else if path.is_file()
-            && let Ok(file) = std::fs::File::open(&path)
-        {
-            rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed)?;
-        }
-    }
-    Ok(())
-}
-
-/// Deletes the files of a round.
-fn clean(server: &RunningServer, door: &Endpoint, of: Transfer, root: &str) {
-    let deleted = match &server.files {
-        Some(files) => std::fs::remove_dir_all(files.join(root.trim_start_matches('/')))
-            .map_err(|error| error.to_string()),
-        None => transfer::delete(server, door, of, root),
-    };
-    if let Err(why) = deleted {
-        print_progress(&format!("  cannot delete {root}: {why}"));
     }
 }
 

@@ -19,7 +19,7 @@ use crate::transfer::{self, Round};
 /// Rows that are counted without `--rows`.
 const ROWS: [&str; 3] = ["http-upload-4k", "http-download-4k", "http-download-64k"];
 /// Divisor of the number of small files of a row, because callgrind is slow.
-const DIVISOR: u64 = 5;
+const DIVISOR: u64 = 10;
 /// Factor by which an idle node may exceed the usual idle CPU time under callgrind.
 const IDLE_SLOWDOWN: f64 = 5.0;
 /// Command that runs the node on epoll: valgrind 3.19 stops all threads while one waits in io_uring.

@@ -11,7 +11,7 @@ use crate::contest::RoundResult;
 use crate::http::{Request, authorization, send_request};
 use crate::metric::{Metric, Sample};
 use crate::rows::Transfer;
-use crate::servers::{Endpoint, Role, RunningServer, ServerKind, Service};
+use crate::servers::{Endpoint, RunningServer, Service};
 use crate::transfer::{self, Round};
 
 const ROOT: &str = "/listing";
@@ -20,39 +20,19 @@ const DIRECTORIES: usize = 64;
 
 /// Lists all files with the server's own means.
 ///
-/// filegrid uses `list/tree`; other servers `PROPFIND` with infinite depth, if they support it; the floor is
-/// `find -printf`.
+/// filegrid uses `list/tree`, and the floor `find -printf`.
 ///
 /// # Errors
 ///
 /// If the list does not have `files` files.
-pub(crate) fn measure(server: &RunningServer, kind: &ServerKind, files: u64, round: usize) -> RoundResult {
-    match (kind.role, &server.files) {
-        (Role::Floor, Some(directory)) => {
-            if round == 0 {
-                make(directory, files)?;
-            }
-            find(directory, files).map(Some)
-        }
-        (Role::Ours, _) => ours(server, files, round),
-        (Role::Peer, Some(directory)) if kind.lists_trees => {
-            if round == 0 {
-                make(directory, files)?;
-            }
-            let door = server
-                .door(Service::Http, Operation::Download)
-                .ok_or("no endpoint for HTTP")?;
-            let request = Request {
-                method: "PROPFIND",
-                route: ROOT,
-                fields: "Depth: infinity\r\nContent-Type: text/xml\r\n",
-                body: b"<?xml version=\"1.0\"?><propfind \
-                xmlns=\"DAV:\"><prop><getcontentlength/><getlastmodified/></prop></propfind>",
-            };
-            list(server, door, &request, b"getcontentlength>0</", files, 207).map(Some)
-        }
-        _ => Ok(None),
+pub(crate) fn measure(server: &RunningServer, files: u64, round: usize) -> RoundResult {
+    let Some(directory) = &server.files else {
+        return ours(server, files, round);
+    };
+    if round == 0 {
+        make(directory, files)?;
     }
+    find(directory, files).map(Some)
 }
 
 fn ours(server: &RunningServer, files: u64, round: usize) -> RoundResult {
@@ -87,22 +67,20 @@ fn ours(server: &RunningServer, files: u64, round: usize) -> RoundResult {
         fields: &fields,
         body: body.as_bytes(),
     };
-    list(server, door, &request, b"\"is_dir\":false", files, 200).map(Some)
+    list(server, door, &request, files).map(Some)
 }
 
-/// Reads a list, counts the occurrences of `mark`, one per file, and returns the measurements.
+/// Reads a list, counts its files, and returns the measurements.
 #[allow(clippy::cast_precision_loss, reason = "results are rounded for display")]
 fn list(
     server: &RunningServer,
     door: &Endpoint,
     request: &Request<'_>,
-    mark: &[u8],
     files: u64,
-    status: u16,
 ) -> Result<Sample, String> {
     let before = process::cpu_seconds(server.pid)?;
     let begun = clock::now();
-    let mut counter = Counter::new(mark);
+    let mut counter = Counter::new(b"\"is_dir\":false");
     let mut bytes = 0;
     let head = send_request(door, request, &mut |piece| {
         bytes += piece.len();
@@ -111,7 +89,7 @@ fn list(
     let seconds = begun.elapsed().as_secs_f64();
     let cpu = process::cpu_seconds(server.pid)? - before;
     let memory = process::memory_bytes(server.pid)?;
-    if head.status != status || counter.count != files {
+    if head.status != 200 || counter.count != files {
         return Err(format!(
             "HTTP {} with {} files instead of {files}",
             head.status, counter.count

@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize};
 
 /// Number of writes of which the flush time is the median.
 const FLUSHES: usize = 101;
+/// Size of the file that shows the bandwidth of the disk.
+const SEQUENTIAL_MIB: u32 = 256;
 
 /// Hardware, kernel and commit of a measurement.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -24,6 +26,8 @@ pub(crate) struct Machine {
     congestion_control: String,
     /// Median time to write and flush 4 KiB, in microseconds.
     flush_us: f64,
+    /// Rate of sequential writes, if it was measured.
+    write_mib_s: Option<f64>,
     /// Day of the measurement, as in `2026-12-31`.
     pub(crate) day: String,
     /// Commit of the working directory.
@@ -60,9 +64,25 @@ impl Machine {
                 .trim()
                 .to_owned(),
             flush_us: flush_us(directory).map_err(|error| format!("{}: {error}", directory.display()))?,
+            write_mib_s: None,
             day: first_line("date", &["-u", "+%Y-%m-%d"]),
             commit: first_line("git", &["describe", "--always", "--dirty"]),
         })
+    }
+
+    /// Measures the rate at which the disk of `directory` writes one large file, as a median of three.
+    ///
+    /// # Errors
+    ///
+    /// If `directory` is not writable.
+    pub(crate) fn measure_bandwidth(&mut self, directory: &Path) -> Result<(), String> {
+        let mut rates = [0.0; 3];
+        for rate in &mut rates {
+            *rate = write_mib_s(directory).map_err(|error| format!("{}: {error}", directory.display()))?;
+        }
+        rates.sort_by(f64::total_cmp);
+        self.write_mib_s = Some(rates[1]);
+        Ok(())
     }
 
     /// Returns the CPU model without trademarks and clock rate, for headings: `Intel Xeon`.
@@ -85,13 +105,16 @@ impl Machine {
     /// Formats all properties as a sentence.
     pub(crate) fn describe(&self) -> String {
         format!(
-            "{}, {} cores, {} GiB of memory, {} on a disk that flushes 4 KiB in {:.0} µs, Linux {}, \
+            "{}, {} cores, {} GiB of memory, {} on a disk that flushes 4 KiB in {:.0} µs{}, Linux {}, \
              TCP with {}, on {}, at commit {}",
             self.cpu,
             self.cores,
             self.memory_gib,
             self.filesystem,
             self.flush_us,
+            self.write_mib_s
+                .map(|rate| format!(" and writes {rate:.0} MiB/s sequentially"))
+                .unwrap_or_default(),
             self.kernel,
             self.congestion_control,
             self.day,
@@ -114,6 +137,20 @@ fn flush_us(directory: &Path) -> std::io::Result<f64> {
     std::fs::remove_file(path)?;
     times.sort_by(f64::total_cmp);
     Ok(times.get(FLUSHES / 2).copied().unwrap_or_default())
+}
+
+fn write_mib_s(directory: &Path) -> std::io::Result<f64> {
+    let path = directory.join("sequential");
+    let (mut file, mebibyte) = (File::create(&path)?, vec![1; 1 << 20]);
+    for _ in 0..SEQUENTIAL_MIB {
+        file.write_all(&mebibyte)?;
+    }
+    // The copy into the page cache is no work of the disk.
+    let begun = clock::now();
+    file.sync_data()?;
+    let rate = f64::from(SEQUENTIAL_MIB) / begun.elapsed().as_secs_f64();
+    std::fs::remove_file(path)?;
+    Ok(rate)
 }
 
 fn read(path: &str) -> String {

@@ -9,6 +9,7 @@
 
 mod contest;
 mod delay_line;
+mod disk;
 mod http;
 mod instructions;
 mod listing;
@@ -19,13 +20,13 @@ mod neighbours;
 mod network;
 mod page;
 mod process_status;
-mod proposals;
 mod report;
 mod results;
-mod resume;
 mod rows;
 mod servers;
+mod stream;
 mod temporary_directory;
+mod threads;
 mod transfer;
 mod trees;
 
@@ -35,27 +36,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use clap::Parser;
+use loadtest::clock;
 use loadtest::tls::Trust;
 use signal_hook::consts::{SIGINT, SIGTERM};
 
-use crate::contest::{Contest, print_progress};
+use crate::contest::{Contest, RowResults, print_progress};
 use crate::machine::Machine;
-use crate::results::Results;
-use crate::rows::{Row, Work};
-use crate::servers::{Install, Role, ServerEnvironment, ServerKind, client_programs, cluster};
+use crate::results::{Results, Scope};
+use crate::rows::Row;
+use crate::servers::{Install, ServerEnvironment, ServerKind, client_programs, cluster};
 use crate::temporary_directory::TemporaryDirectory;
-
-/// Beginnings of the names of the variants, other servers and floors in a short run.
-const SHORT_SERVERS: [&str; 8] = [
-    "filegrid, PUT",
-    "nginx",
-    "MinIO",
-    "SeaweedFS",
-    "vsftpd",
-    "pure-ftpd",
-    "OpenSSH",
-    "floor",
-];
 
 /// Compares filegrid with other servers, row by row.
 #[derive(Debug, Parser)]
@@ -67,14 +57,18 @@ struct Options {
     /// Only servers whose names begin with one of these, such as filegrid,nginx
     #[arg(long, value_delimiter = ',')]
     servers: Vec<String>,
-    /// Only the transfers of the README and small uploads by SFTP, with the main servers
+    /// Only the transfers of the README and small uploads by SFTP
     #[arg(long, conflicts_with = "cluster")]
     short: bool,
+    /// Only the pictures, with the servers that flush; for a --directory on a slow disk
+    #[arg(long, conflicts_with_all = ["cluster", "short"], requires = "directory")]
+    slow_disk: bool,
     /// Program filegrid to measure [default: the one beside this program]
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["cluster", "write"])]
+    /// A cluster uses the filegrid-meta and filegridctl beside it
+    #[arg(long, value_name = "FILE", conflicts_with = "write")]
     program: Option<PathBuf>,
     /// Second program filegrid to measure in the same run, such as an older build
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["cluster", "neighbours"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["relay", "neighbours"])]
     baseline: Option<PathBuf>,
     /// Measured rounds, after one warm-up round
     #[arg(long, default_value_t = 3)]
@@ -82,7 +76,7 @@ struct Options {
     /// Directory for the servers' data, on the disk to measure; the data is deleted at the end
     #[arg(long, default_value = "target/compare")]
     directory: PathBuf,
-    /// Build filegrid, and install missing servers with apt (as root), micromamba, pip or cargo
+    /// Build filegrid, and install missing servers with apt (as root) or micromamba
     /// The servers are installed below target/ if possible
     #[arg(long)]
     install: bool,
@@ -92,7 +86,7 @@ struct Options {
     /// Measure a filegrid cluster, through the home node and another node
     #[arg(long, group = "cluster")]
     relay: bool,
-    /// Measure a filegrid cluster with one, two and three copies of each file, beside Garage and SeaweedFS
+    /// Measure a filegrid cluster with one, two and three copies of each file, beside SeaweedFS
     #[arg(long, group = "cluster")]
     replicas: bool,
     /// Measure the latency of one association while another one attacks
@@ -105,6 +99,9 @@ struct Options {
     /// Count the instructions of filegrid for each request, with callgrind
     #[arg(long)]
     instructions: bool,
+    /// Show the CPU time of the threads of filegrid under large uploads, pictures and small downloads
+    #[arg(long, conflicts_with_all = ["cluster", "write"])]
+    threads: bool,
     /// Directory in which --instructions keeps the profiles
     #[arg(long, value_name = "DIRECTORY", requires = "instructions")]
     profiles: Option<PathBuf>,
@@ -117,7 +114,7 @@ struct Options {
     /// Only list rows and servers
     #[arg(long)]
     list: bool,
-    /// Replace the complete or the short run of this machine in bench/results/, and update the pages
+    /// Replace the complete, short or slow-disk run of this machine in bench/results/, and update the pages
     #[arg(long, conflicts_with_all = ["rows", "servers", "check", "cluster", "neighbours", "instructions", "memory"])]
     write: bool,
     /// Remark that --write saves with the run, such as the build profile or the commit of the baseline
@@ -143,8 +140,7 @@ fn main() -> Result<(), String> {
     if options.install && !network::is_inside() {
         let wanted = |kind: &&ServerKind| kind.install == Install::Ours || (kind.version)().is_none();
         let missing = kinds.iter().filter(wanted).map(|kind| (kind.name, kind.install));
-        let has_proposals = rows.iter().any(|row| matches!(row.work, Work::Proposals { .. }));
-        for (name, source) in missing.chain(proposals::missing_peer().filter(|_| has_proposals)) {
+        for (name, source) in missing {
             print_progress(&format!("installing {name}"));
             if let Err(why) = servers::install(source) {
                 print_progress(&format!("{name}: {why}"));
@@ -156,6 +152,7 @@ fn main() -> Result<(), String> {
             "not root: the network settings of this machine affect the results, and servers that need root are skipped",
         );
     }
+    let begun = clock::now();
     let temporary = TemporaryDirectory::create(&options.directory, "run")?;
     let directory = temporary.path();
     let place = place(directory, &options)?;
@@ -167,7 +164,7 @@ fn main() -> Result<(), String> {
         return servers::check(&kinds, &place, &interrupted);
     }
     let (there, missing): (Vec<_>, Vec<_>) = kinds.iter().partition(|kind| kind.missing().is_none());
-    let machine = Machine::inspect(directory)?;
+    let mut machine = Machine::inspect(directory)?;
     if options.neighbours {
         let table = neighbours::measure(&place, options.rounds, &options.rows)?;
         let (machine, rounds) = (machine.describe(), options.rounds);
@@ -191,16 +188,25 @@ fn main() -> Result<(), String> {
             &interrupted,
         );
     }
-    if options.instructions || options.memory.is_some() {
+    if options.instructions || options.threads || options.memory.is_some() {
         println!("{}.", machine.describe());
         return measure_programs(&options, &place);
     }
+    if rows.is_empty() {
+        return Err("no row matches --rows; see compare --list".to_owned());
+    }
+    machine.measure_bandwidth(directory)?;
     let servers = servers_of(&there, &missing);
     println!("{}.\n\n{servers}", machine.describe());
     let mut contest = Contest::new(there, place, options.rounds, &interrupted);
     let mut all = Vec::new();
     for row in rows {
-        print_progress(&format!("{}: {}", row.id, row.title()));
+        print_progress(&format!(
+            "{} s, {}: {}",
+            begun.elapsed().as_secs(),
+            row.id,
+            row.title()
+        ));
         let measured = contest.measure(row);
         if interrupted.load(Ordering::Relaxed) {
             return Err("interrupted; no results were written".to_owned());
@@ -208,19 +214,44 @@ fn main() -> Result<(), String> {
         println!("{}", report::tables(std::slice::from_ref(&measured)));
         all.push(measured);
     }
-    contest.end();
-    if options.relay {
-        println!("{}", report::ratio_table(&all, cluster::DIRECT, cluster::RELAYED));
-    }
-    if options.replicas {
-        println!(
-            "{}",
-            report::ratio_table(&all, cluster::ONE_COPY, cluster::TWO_COPIES)
-        );
+    drop(temporary);
+    let (minutes, peak_gb) = (
+        begun.elapsed().as_secs_f64() / 60.0,
+        contest.peak_bytes() as f64 / 1e9,
+    );
+    println!("The run took {minutes:.1} minutes, and at most {peak_gb:.1} GB of the disk.\n");
+    conclude(options, machine, servers, all)
+}
+
+/// Prints the ratios between the set-ups of filegrid, and saves the run for `--write`.
+#[allow(clippy::print_stdout, reason = "prints the results")]
+fn conclude(options: Options, machine: Machine, servers: String, all: Vec<RowResults>) -> Result<(), String> {
+    let has_baseline = options.baseline.is_some();
+    for (applies, first, second) in [
+        (options.relay, cluster::DIRECT, cluster::RELAYED),
+        (options.replicas, cluster::ONE_COPY, cluster::TWO_COPIES),
+        (
+            has_baseline && options.replicas,
+            cluster::baseline().name,
+            cluster::TWO_COPIES,
+        ),
+        (
+            has_baseline && !options.replicas,
+            servers::baseline().name,
+            servers::filegrid().name,
+        ),
+    ] {
+        if applies {
+            println!("{}", report::ratio_table(&all, first, second));
+        }
     }
     if options.write {
-        let note = options.note.unwrap_or_default();
-        Results::new(machine, servers, note, options.short, all).save()?;
+        let scope = match (options.short, options.slow_disk) {
+            (true, _) => Scope::Short,
+            (false, true) => Scope::SlowDisk,
+            (false, false) => Scope::Complete,
+        };
+        Results::new(machine, servers, options.note.unwrap_or_default(), scope, all).save()?;
         write_pages()?;
     }
     Ok(())
@@ -236,19 +267,27 @@ fn select(options: &Options) -> (Vec<ServerKind>, Vec<Row>) {
         (servers::all(), rows::all())
     };
     if options.short {
-        let is_listed = |kind: &ServerKind| SHORT_SERVERS.iter().any(|name| kind.name.starts_with(name));
-        kinds.retain(|kind| kind.role == Role::Ours || is_listed(kind));
         rows = rows::short();
     }
+    if options.slow_disk {
+        kinds.retain(|kind| kind.durable || kind.flushes_content_only);
+        rows = rows::pictures();
+    }
     if options.baseline.is_some() {
-        kinds.insert(1, servers::baseline());
+        let baseline = if options.replicas {
+            kinds.retain(|kind| [cluster::ONE_COPY, cluster::TWO_COPIES].contains(&kind.name));
+            cluster::baseline()
+        } else {
+            servers::baseline()
+        };
+        kinds.insert(1, baseline);
     }
     kinds.retain(|kind| named(kind.name, &options.servers));
     rows.retain(|row| named(row.id, &options.rows));
     (kinds, rows)
 }
 
-/// Runs `--instructions` and `--memory`, for filegrid and then for the baseline.
+/// Runs `--instructions`, `--threads` and `--memory`, for filegrid and then for the baseline.
 #[allow(clippy::print_stdout, reason = "prints the results")]
 fn measure_programs(options: &Options, place: &ServerEnvironment) -> Result<(), String> {
     let baseline = options.baseline.as_ref().map(|_| servers::baseline());
@@ -261,6 +300,10 @@ fn measure_programs(options: &Options, place: &ServerEnvironment) -> Result<(), 
                 "{}",
                 instructions::measure(&kind, place, &options.rows, profiles)?
             );
+        }
+        if options.threads {
+            let server = (kind.start)(&place.below(&format!("threads-{}", kind.file_name()))?)?;
+            println!("{}", threads::measure(&server, &options.rows)?);
         }
         if let Some(files) = options.memory {
             let server = (kind.start)(&place.below(&format!("memory-{}", kind.file_name()))?)?;

@@ -31,6 +31,10 @@ pub(crate) enum Metric {
     P99,
     /// Peak memory of the server without cached files, in MiB.
     Memory,
+    /// Bytes that the server reads from the disk for each uploaded byte.
+    ReadPerByte,
+    /// Bytes that the disk writes for each uploaded byte.
+    WrittenPerByte,
 }
 
 impl Metric {
@@ -47,6 +51,8 @@ impl Metric {
             Self::P50 => "p50 µs",
             Self::P99 => "p99 µs",
             Self::Memory => "MiB of memory",
+            Self::ReadPerByte => "bytes read back/byte",
+            Self::WrittenPerByte => "bytes written/byte",
         }
     }
 
@@ -66,7 +72,12 @@ impl Metric {
             Self::CpuPerRequest | Self::Memory if value >= 100.0 => 0,
             Self::CpuPerRequest | Self::Memory => 1,
             Self::Seconds if value < 0.1 => 4,
-            Self::Seconds | Self::CpuPerGib | Self::CpuAfterPerGib | Self::CpuSeconds => 2,
+            Self::Seconds
+            | Self::CpuPerGib
+            | Self::CpuAfterPerGib
+            | Self::CpuSeconds
+            | Self::ReadPerByte
+            | Self::WrittenPerByte => 2,
         };
         grouped(&format!("{value:.digits$}"))
     }

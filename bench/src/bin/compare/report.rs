@@ -4,27 +4,45 @@ use std::fmt::Write as _;
 
 use crate::contest::{Entry, RowResults};
 use crate::metric::Metric;
-use crate::results::Results;
+use crate::results::{Results, Scope};
 use crate::servers::Role;
 
 /// Lines of the table in the README: row, metric, work and unit.
-const HEADLINES: [(&str, Metric, &str, &str); 11] = [
+const HEADLINES: [(&str, Metric, &str, &str); 13] = [
     (
-        "http-upload-1g",
+        "pictures-ftp",
+        Metric::RequestsPerSecond,
+        "upload pictures of 300 KB by FTP, 64 cameras at a time",
+        "files/s",
+    ),
+    (
+        "pictures-sftp",
+        Metric::RequestsPerSecond,
+        "the same by SFTP",
+        "files/s",
+    ),
+    (
+        "stream",
         Metric::MibPerSecond,
-        "upload 1 GiB by HTTP",
+        "upload a steady stream by HTTPS, filegrid's SHA-256 included",
         "MiB/s",
     ),
     (
-        "http-upload-1g",
-        Metric::CpuPerGib,
-        "CPU time of that upload, filegrid's SHA-256 included",
-        "seconds",
+        "http-upload-large",
+        Metric::MibPerSecond,
+        "upload 256 MiB by HTTP",
+        "MiB/s",
     ),
     (
-        "ftp-stor-1g",
+        "http-upload-large",
+        Metric::CpuPerGib,
+        "CPU time of that upload, filegrid's SHA-256 included",
+        "s/GiB",
+    ),
+    (
+        "ftp-stor-large",
         Metric::MibPerSecond,
-        "upload 1 GiB by FTP",
+        "upload 256 MiB by FTP",
         "MiB/s",
     ),
     (
@@ -58,18 +76,17 @@ const HEADLINES: [(&str, Metric, &str, &str); 11] = [
         "files/s",
     ),
     (
-        "http-download-1g",
+        "http-download-large",
         Metric::MibPerSecond,
-        "download 1 GiB by HTTP",
+        "download 256 MiB by HTTP",
         "MiB/s",
     ),
     (
-        "sftp-get-1g",
+        "sftp-get-large",
         Metric::MibPerSecond,
-        "download 1 GiB by SFTP",
+        "download 256 MiB by SFTP",
         "MiB/s",
     ),
-    ("listing", Metric::Seconds, "list 1,000,000 files", "seconds"),
 ];
 /// Rows that the README shows only if the run has another server that flushes.
 const STORE_HEADLINES: [&str; 4] = [
@@ -120,12 +137,13 @@ fn mark(entry: &Entry) -> &'static str {
 
 /// Formats the table of the README for the machine of the newest run, with its explanations.
 ///
-/// Each line comes from the newest run that has its row.
+/// Each line comes from the newest run that has its row. Runs on a slow disk are left out.
 ///
 /// # Errors
 ///
 /// If there are no results, or a row lacks one of its figures.
 pub(crate) fn headlines(all: &[Results]) -> Result<String, String> {
+    let all: Vec<_> = all.iter().filter(|run| run.scope != Scope::SlowDisk).collect();
     let machine = &all
         .first()
         .ok_or("no saved results; run compare --write")?
@@ -208,13 +226,17 @@ fn section(results: &Results) -> String {
     format!(
         "## {}{}\n\n{}\n\n{}\n{tables}",
         machine.name(),
-        if results.is_short { ", short run" } else { "" },
+        match results.scope {
+            Scope::Short => ", short run",
+            Scope::Complete => "",
+            Scope::SlowDisk => ", slow disk",
+        },
         about.trim_end(),
         results.servers
     )
 }
 
-/// Formats the comparison of two set-ups of a cluster, a line for each row and metric.
+/// Formats the comparison of two servers, a line for each row and metric.
 pub(crate) fn ratio_table(all: &[RowResults], first: &str, second: &str) -> String {
     let mut text = format!("| work | unit | {first} | {second} | times |\n|---|---|---:|---:|---:|\n");
     for (measured, metric) in columns(all) {
@@ -338,7 +360,10 @@ mod tests {
 
     #[test]
     fn the_readme_shows_servers_that_flush_and_marks_lines_of_an_older_run() {
-        let complete = saved().into_iter().find(|run| !run.is_short).unwrap();
+        let complete = saved()
+            .into_iter()
+            .find(|run| run.scope == Scope::Complete)
+            .unwrap();
         let rates = [
             ("filegrid", Role::Ours, 9.0),
             ("peer", Role::Peer, 8.0),
@@ -350,7 +375,7 @@ mod tests {
             complete.machine.clone(),
             String::new(),
             String::new(),
-            true,
+            Scope::Short,
             vec![row],
         );
         let text = headlines(&[short, complete]).unwrap();
@@ -358,7 +383,20 @@ mod tests {
             text.contains("16 at a time | files/s | **9** | 8 (peer\\*) | 1 (store†) |\n"),
             "{text}"
         );
-        assert!(text.contains("| upload 1 GiB by FTP¹ |"), "{text}");
+        assert!(text.contains("| the same, 64 at a time¹ |"), "{text}");
+    }
+
+    #[test]
+    fn a_run_on_a_slow_disk_has_its_own_section_and_stays_out_of_the_readme() {
+        let mut all = saved();
+        let row = measured("pictures-ftp", &[("filegrid", Role::Ours, 9.0)]);
+        let machine = all[0].machine.clone();
+        all.insert(
+            0,
+            Results::new(machine, String::new(), String::new(), Scope::SlowDisk, vec![row]),
+        );
+        assert!(section(&all[0]).contains(", slow disk\n"));
+        assert_eq!(headlines(&all), headlines(&saved()));
     }
 
     #[test]

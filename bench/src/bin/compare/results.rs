@@ -1,4 +1,4 @@
-//! Saved results: a complete and a short run for each machine, from which the docs get their tables.
+//! Saved results: one run of each scope for each machine, from which the docs get their tables.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -13,6 +13,18 @@ use crate::rows;
 /// Folder of the saved results.
 const FOLDER: &str = "bench/results";
 
+/// Selection of rows and servers. Runs of the same day are shown in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Scope {
+    /// The rows and servers of `--short`.
+    Short,
+    /// All rows and servers.
+    Complete,
+    /// The rows and servers of `--slow-disk`.
+    SlowDisk,
+}
+
 /// Results of one run.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Results {
@@ -23,9 +35,8 @@ pub(crate) struct Results {
     /// Remark on this run, from `--note`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) note: String,
-    /// True if the run has only the rows and servers of `--short`.
-    #[serde(default)]
-    pub(crate) is_short: bool,
+    /// Rows and servers of the run.
+    pub(crate) scope: Scope,
     /// Entries of each row, by row ID.
     rows: BTreeMap<String, Vec<Entry>>,
 }
@@ -36,7 +47,7 @@ impl Results {
         machine: Machine,
         servers: String,
         note: String,
-        is_short: bool,
+        scope: Scope,
         measured: Vec<RowResults>,
     ) -> Self {
         let rows = measured.into_iter().map(|of| (of.row.id.to_owned(), of.entries));
@@ -44,12 +55,12 @@ impl Results {
             machine,
             servers,
             note,
-            is_short,
+            scope,
             rows: rows.collect(),
         }
     }
 
-    /// Replaces the complete or the short run of this machine, so that no file mixes several runs.
+    /// Replaces this machine's run of the same scope, so that no file mixes several runs.
     ///
     /// A complete run also deletes the short one, which is therefore always the newer of the two.
     ///
@@ -58,13 +69,17 @@ impl Results {
     /// Message with the file and the cause.
     pub(crate) fn save(&self) -> Result<(), String> {
         let file = |suffix: &str| Path::new(FOLDER).join(format!("{}{suffix}.json", self.machine.slug()));
-        let (complete, short) = (file(""), file("-short"));
-        let path = if self.is_short { &short } else { &complete };
+        let short = file("-short");
+        let path = match self.scope {
+            Scope::Short => &short,
+            Scope::Complete => &file(""),
+            Scope::SlowDisk => &file("-slow-disk"),
+        };
         let text = serde_json::to_string_pretty(self).map_err(|error| error.to_string())?;
         std::fs::create_dir_all(FOLDER)
             .and_then(|()| std::fs::write(path, text + "\n"))
             .map_err(|error| format!("{}: {error}", path.display()))?;
-        if !self.is_short && short.exists() {
+        if self.scope == Scope::Complete && short.exists() {
             std::fs::remove_file(&short).map_err(|error| format!("{}: {error}", short.display()))?;
         }
         Ok(())
@@ -83,13 +98,7 @@ impl Results {
             .iter()
             .map(|path| read(path))
             .collect::<Result<Vec<_>, _>>()?;
-        all.sort_by_key(|run| {
-            (
-                Reverse(run.machine.day.clone()),
-                run.machine.slug(),
-                !run.is_short,
-            )
-        });
+        all.sort_by_key(|run| (Reverse(run.machine.day.clone()), run.machine.slug(), run.scope));
         Ok(all)
     }
 

@@ -7,7 +7,8 @@ use crate::servers::Service;
 
 const KIB: u64 = 1 << 10;
 const MIB: u64 = 1 << 20;
-const GIB: u64 = 1 << 30;
+/// Size of a large file.
+const LARGE_BYTES: u64 = 256 * MIB;
 
 /// Row of the comparison.
 #[derive(Clone, Debug)]
@@ -40,8 +41,8 @@ pub(crate) enum Work {
     Distant(Transfer),
     /// Downloads of files that are not in the page cache.
     Cold(Transfer),
-    /// Range request for the second half of an archive.
-    Resume,
+    /// Uploads whose time counts until their checksums are computed.
+    Stream(Transfer),
     /// Recursive listing over HTTP.
     Listing {
         /// Number of files.
@@ -53,11 +54,6 @@ pub(crate) enum Work {
     Idle,
     /// Memory with this number of open connections that have downloaded files.
     Connections(Service, usize),
-    /// Changes of a metadata cluster with three members.
-    Proposals {
-        /// Number of clients. Each has one change in progress.
-        clients: usize,
-    },
 }
 
 /// Transfers of files of equal size.
@@ -80,9 +76,9 @@ pub(crate) struct Transfer {
 }
 
 impl Transfer {
-    /// Returns the same work with fewer small files. Transfers of large files stay as they are.
+    /// Returns the same work with fewer small files. Pictures and large files stay as they are.
     pub(crate) fn divided_by(self, divisor: u64) -> Self {
-        let divisor = if self.bytes < MIB { divisor } else { 1 };
+        let divisor = if self.bytes <= 64 * KIB { divisor } else { 1 };
         Self {
             files: self.files.div_ceil(divisor),
             requests: self.requests.div_ceil(divisor),
@@ -100,7 +96,6 @@ const SMALL: &[Metric] = &[Metric::RequestsPerSecond, Metric::CpuPerRequest];
 const FILES: u64 = 2_000;
 
 const AES: &str = "aes128-gcm@openssh.com";
-const CHACHA: &str = "chacha20-poly1305@openssh.com";
 
 /// Creates a row for transfers, with the metrics for their file size.
 fn transfer(id: &'static str, table: &'static str, of: Transfer) -> Row {
@@ -141,9 +136,9 @@ const fn of(service: Service, bytes: u64, requests: u64, connections: usize) -> 
     }
 }
 
-const fn ssh(bytes: u64, files: u64, connections: usize, cipher: &'static str) -> Transfer {
+const fn ssh(bytes: u64, files: u64, connections: usize) -> Transfer {
     Transfer {
-        cipher: Some(cipher),
+        cipher: Some(AES),
         ..of(Service::Sftp, bytes, files, connections)
     }
 }
@@ -161,231 +156,194 @@ pub(crate) fn all() -> Vec<Row> {
 
 /// Returns the rows that measure the cost of the relay and of copies.
 pub(crate) fn of_clusters() -> Vec<Row> {
-    const IDS: [&str; 14] = [
-        "http-upload-1g",
-        "http-download-1g",
+    let mut rows = with_ids(&[
+        "http-upload-large",
+        "http-download-large",
         "http-upload-4k",
         "http-download-4k",
-        "https-upload-1g",
-        "https-download-1g",
-        "ftp-stor-1g",
-        "ftp-retr-1g",
+        "https-download-large",
+        "ftp-stor-large",
+        "ftp-retr-large",
         "ftp-stor-4k",
-        "ftp-retr-4k",
-        "sftp-put-1g",
-        "sftp-get-1g",
+        "sftp-put-large",
+        "sftp-get-large",
         "sftp-put-4k",
         "sftp-get-4k",
-    ];
-    let mut rows: Vec<_> = all().into_iter().filter(|row| IDS.contains(&row.id)).collect();
-    // The picture of a camera: too large for the log, and so short that its round trips count.
-    let pictures = of(Service::Http, 256 * KIB, 2_000, 16);
+        "pictures-sftp",
+        "pictures-ftp",
+        "pictures-http",
+    ]);
     rows.push(transfer(
-        "http-upload-256k",
-        "HTTP, files of 256 KiB, 16 connections",
-        pictures,
+        "http-download-4k-128",
+        "HTTP, files of 4 KiB, 128 connections",
+        Transfer {
+            operation: Operation::Download,
+            ..of(Service::Http, 4 * KIB, 80_000, 128)
+        },
     ));
     rows
 }
 
 /// Returns the rows of a short run: the transfers of the README, and small uploads by SFTP.
 pub(crate) fn short() -> Vec<Row> {
-    const IDS: [&str; 10] = [
-        "http-upload-1g",
-        "http-download-1g",
+    with_ids(&[
+        "http-upload-large",
+        "http-download-large",
         "http-upload-4k",
         "http-download-4k",
         "http-upload-4k-64",
         "http-upload-64k",
         "http-download-64k",
-        "ftp-stor-1g",
-        "sftp-get-1g",
+        "stream",
+        "ftp-stor-large",
+        "sftp-get-large",
         "sftp-put-4k",
-    ];
-    all().into_iter().filter(|row| IDS.contains(&row.id)).collect()
+        "pictures-sftp",
+        "pictures-ftp",
+    ])
+}
+
+fn with_ids(ids: &[&str]) -> Vec<Row> {
+    all().into_iter().filter(|row| ids.contains(&row.id)).collect()
 }
 
 fn http() -> Vec<Row> {
-    use Metric::{CpuPerRequest, P99, RequestsPerSecond};
+    use Metric::{CpuPerGib, CpuPerRequest, MibPerSecond, P99, ReadPerByte, RequestsPerSecond};
     use Service::{Http, Https};
     let mut rows = Vec::new();
     rows.extend(both(
-        ["http-upload-1g", "http-download-1g"],
-        "HTTP, one file of 1 GiB",
-        of(Http, GIB, 1, 1),
-        1,
-    ));
-    rows.extend(both(
-        ["http-upload-8", "http-download-8"],
-        "HTTP, 8 files of 128 MiB at a time",
-        of(Http, 128 * MIB, 8, 8),
-        8,
+        ["http-upload-large", "http-download-large"],
+        "HTTP, one file of 256 MiB",
+        of(Http, LARGE_BYTES, 1, 1),
+        4,
     ));
     rows.extend(both(
         ["http-upload-4k", "http-download-4k"],
         "HTTP, files of 4 KiB, 16 connections",
-        of(Http, 4 * KIB, 10_000, 16),
-        20_000,
+        of(Http, 4 * KIB, 20_000, 16),
+        80_000,
     ));
     rows.push(Row {
         metrics: &[RequestsPerSecond, CpuPerRequest, P99],
         ..transfer(
             "http-upload-4k-64",
             "HTTP, files of 4 KiB, 64 connections",
-            of(Http, 4 * KIB, 10_000, 64),
+            of(Http, 4 * KIB, 25_000, 64),
         )
     });
     rows.extend(both(
         ["http-upload-64k", "http-download-64k"],
         "HTTP, files of 64 KiB, 16 connections",
-        of(Http, 64 * KIB, 2_000, 16),
-        10_000,
-    ));
-    rows.extend(both(
-        ["https-upload-1g", "https-download-1g"],
-        "HTTPS, one file of 1 GiB",
-        of(Https, GIB, 1, 1),
-        1,
+        of(Http, 64 * KIB, 3_000, 16),
+        15_000,
     ));
     let archive = Transfer {
         operation: Operation::Archive,
-        files: 1_000,
-        ..of(Http, MIB, 1, 1)
+        files: 250,
+        ..of(Http, MIB, 4, 1)
     };
-    let archive = transfer("archive", "HTTP, an archive of 1,000 files of 1 MiB", archive);
-    let resume = Row {
-        id: "resume",
-        column: "resuming at its half",
-        work: Work::Resume,
-        ..archive
+    let download = Transfer {
+        operation: Operation::Download,
+        ..of(Https, LARGE_BYTES, 1, 1)
     };
-    rows.extend([archive, resume]);
+    rows.extend([
+        transfer("archive-250", "HTTP, an archive of 250 files of 1 MiB", archive),
+        transfer("https-download-large", "HTTPS, one file of 256 MiB", download),
+        Row {
+            id: "stream",
+            table: "HTTPS, a stream of files of 32 MiB on 4 connections, until their checksums are done",
+            column: "upload",
+            work: Work::Stream(of(Https, 32 * MIB, 24, 4)),
+            metrics: &[MibPerSecond, CpuPerGib, ReadPerByte],
+        },
+    ]);
     rows
 }
 
 fn ftp() -> Vec<Row> {
     use Service::{Ftp, Ftps};
+    let mut rows = Vec::from(both(
+        ["ftp-stor-large", "ftp-retr-large"],
+        "FTP, one file of 256 MiB",
+        of(Ftp, LARGE_BYTES, 1, 1),
+        2,
+    ));
+    rows.extend([
+        transfer(
+            "ftp-stor-4k",
+            "FTP, files of 4 KiB, 16 sessions",
+            of(Ftp, 4 * KIB, 4_000, 16),
+        ),
+        transfer(
+            "ftps-stor-4k",
+            "FTPS, files of 4 KiB, 16 sessions",
+            of(Ftps, 4 * KIB, 1_500, 16),
+        ),
+    ]);
+    rows
+}
+
+fn sftp() -> Vec<Row> {
     let tables = [
         both(
-            ["ftp-stor-1g", "ftp-retr-1g"],
-            "FTP, one file of 1 GiB",
-            of(Ftp, GIB, 1, 1),
+            ["sftp-put-large", "sftp-get-large"],
+            "SFTP, one file of 256 MiB, AES-128-GCM",
+            ssh(LARGE_BYTES, 1, 1),
             1,
         ),
         both(
-            ["ftp-stor-4k", "ftp-retr-4k"],
-            "FTP, files of 4 KiB, 16 sessions",
-            of(Ftp, 4 * KIB, 2_000, 16),
-            2_000,
-        ),
-        both(
-            ["ftps-stor-1g", "ftps-retr-1g"],
-            "FTPS, one file of 1 GiB",
-            of(Ftps, GIB, 1, 1),
-            1,
-        ),
-        both(
-            ["ftps-stor-4k", "ftps-retr-4k"],
-            "FTPS, files of 4 KiB, 16 sessions",
-            of(Ftps, 4 * KIB, 2_000, 16),
-            2_000,
+            ["sftp-put-4k", "sftp-get-4k"],
+            "SFTP, files of 4 KiB, one session, AES-128-GCM",
+            ssh(4 * KIB, 1_200, 1),
+            2_400,
         ),
     ];
     tables.concat()
 }
 
-fn sftp() -> Vec<Row> {
-    use Metric::{CpuPerGib, Memory, MibPerSecond};
-    let mut rows = Vec::new();
-    rows.extend(both(
-        ["sftp-put-1g", "sftp-get-1g"],
-        "SFTP, one file of 1 GiB, AES-128-GCM",
-        ssh(GIB, 1, 1, AES),
-        1,
-    ));
-    rows.extend(both(
-        ["sftp-put-1g-chacha", "sftp-get-1g-chacha"],
-        "SFTP, one file of 1 GiB, ChaCha20-Poly1305",
-        ssh(GIB, 1, 1, CHACHA),
-        1,
-    ));
-    rows.push(Row {
-        metrics: &[MibPerSecond, CpuPerGib, Memory],
-        ..transfer(
-            "sftp-put-64",
-            "SFTP, 64 files of 16 MiB at a time, AES-128-GCM",
-            ssh(16 * MIB, 64, 64, AES),
-        )
-    });
-    rows.extend(both(
-        ["sftp-put-4k", "sftp-get-4k"],
-        "SFTP, files of 4 KiB, one session, AES-128-GCM",
-        ssh(4 * KIB, 1_000, 1, AES),
-        1_000,
-    ));
-    rows.extend(both(
-        ["sftp-put-4k-chacha", "sftp-get-4k-chacha"],
-        "SFTP, files of 4 KiB, one session, ChaCha20-Poly1305",
-        ssh(4 * KIB, 1_000, 1, CHACHA),
-        1_000,
-    ));
-    rows
-}
-
 /// Returns the rows with the files of cameras and scanners.
-fn pictures() -> Vec<Row> {
+pub(crate) fn pictures() -> Vec<Row> {
+    use Metric::{CpuPerRequest, MibPerSecond, RequestsPerSecond, WrittenPerByte};
+    use Service::{Ftp, Http, Https};
     const BYTES: u64 = 300_000;
     const COUNT: u64 = 640;
-    let https = of(Service::Https, BYTES, COUNT, 64);
-    let upload = transfer("pictures-https", "HTTPS, files of 300 KB, 64 connections", https);
-    let cold = Row {
-        id: "pictures-cold",
-        column: "download from the disk",
-        work: Work::Cold(Transfer {
-            operation: Operation::Download,
-            ..https
-        }),
-        ..upload
+    const HTTPS: &str = "HTTPS, files of 300 KB, 64 connections";
+    let by = |service| of(service, BYTES, COUNT, 64);
+    let upload = |id, table, of| Row {
+        metrics: &[RequestsPerSecond, MibPerSecond, CpuPerRequest, WrittenPerByte],
+        ..transfer(id, table, of)
     };
     vec![
-        transfer(
+        upload(
             "pictures-sftp",
             "SFTP, files of 300 KB, 64 sessions",
-            ssh(BYTES, COUNT, 64, AES),
+            ssh(BYTES, COUNT, 64),
         ),
-        transfer(
-            "pictures-ftp",
-            "FTP, files of 300 KB, 64 sessions",
-            of(Service::Ftp, BYTES, COUNT, 64),
-        ),
-        upload,
-        cold,
+        upload("pictures-ftp", "FTP, files of 300 KB, 64 sessions", by(Ftp)),
+        // The object stores and the floor run without TLS.
+        upload("pictures-http", "HTTP, files of 300 KB, 64 connections", by(Http)),
+        upload("pictures-https", HTTPS, by(Https)),
+        Row {
+            id: "pictures-cold",
+            table: HTTPS,
+            column: "download from the disk",
+            work: Work::Cold(Transfer {
+                operation: Operation::Download,
+                ..by(Https)
+            }),
+            metrics: SMALL,
+        },
     ]
 }
 
-fn distant() -> Vec<Row> {
-    const BYTES: u64 = 256 * MIB;
-    let tables = [
-        both(
-            ["distant-https-upload", "distant-https-download"],
-            "HTTPS, 256 MiB over 1 Gbit/s with a round trip of 50 ms",
-            of(Service::Https, BYTES, 1, 1),
-            1,
-        ),
-        both(
-            ["distant-ftps-stor", "distant-ftps-retr"],
-            "FTPS, 256 MiB over 1 Gbit/s with a round trip of 50 ms",
-            of(Service::Ftps, BYTES, 1, 1),
-            1,
-        ),
-        both(
-            ["distant-sftp-put", "distant-sftp-get"],
-            "SFTP, 256 MiB over 1 Gbit/s with a round trip of 50 ms",
-            ssh(BYTES, 1, 1, AES),
-            1,
-        ),
-    ];
-    let mut rows = tables.concat();
+/// Returns rows of SFTP only: the other protocols have no windows of their own, and fill the link.
+fn distant() -> [Row; 2] {
+    let mut rows = both(
+        ["distant-sftp-put", "distant-sftp-get"],
+        "SFTP, 256 MiB over 1 Gbit/s with a round trip of 50 ms",
+        ssh(LARGE_BYTES, 1, 1),
+        1,
+    );
     for row in &mut rows {
         if let Work::Transfer(of) = row.work {
             row.work = Work::Distant(of);
@@ -405,19 +363,12 @@ fn others() -> Vec<Row> {
         work,
         metrics,
     };
-    let proposals = |id, column, clients| Row {
-        id,
-        table: "Writes to a metadata cluster of three members",
-        column,
-        work: Work::Proposals { clients },
-        metrics: SMALL,
-    };
     vec![
         Row {
-            id: "listing",
-            table: "HTTP, a tree of 1,000,000 files",
+            id: "listing-200k",
+            table: "HTTP, a tree of 200,000 files",
             column: "listing",
-            work: Work::Listing { files: 1_000_000 },
+            work: Work::Listing { files: 200_000 },
             metrics: &[Seconds, CpuSeconds, Memory],
         },
         footprint("start", "first start", StartUp, &[Seconds]),
@@ -429,14 +380,11 @@ fn others() -> Vec<Row> {
             &[Memory],
         ),
         footprint(
-            "connections-sftp",
-            "1,000 SFTP sessions",
-            Connections(Service::Sftp, 1_000),
+            "connections-sftp-200",
+            "200 SFTP sessions",
+            Connections(Service::Sftp, 200),
             &[Memory],
         ),
-        proposals("proposals-1", "1 client", 1),
-        proposals("proposals-64", "64 clients", 64),
-        proposals("proposals-256", "256 clients", 256),
     ]
 }
 

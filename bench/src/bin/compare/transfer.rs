@@ -3,9 +3,7 @@
 use std::time::Duration;
 
 use loadtest::cli::Cipher;
-use loadtest::connect::Servers;
 use loadtest::files::Files;
-use loadtest::payload::Content;
 use loadtest::prng;
 use loadtest::profile::{Mix, Operation, Profile};
 use loadtest::resource_usage::ResourceUsage;
@@ -75,8 +73,12 @@ pub(crate) fn measure_distant(
 ///
 /// The same as [`measure`].
 pub(crate) fn run(plan: RunConfig) -> Result<Sample, String> {
+    let settles = plan.settle.is_some();
     let outcome = loadtest::run::run(plan)?;
-    let figures = outcome.results;
+    let mut figures = outcome.results;
+    if !settles {
+        figures.usage.server_cpu_after_s = Some(0.0);
+    }
     if let Some(error) = figures.errors.first() {
         return Err(format!(
             "{} of {} requests failed: {}: {}",
@@ -92,44 +94,13 @@ pub(crate) fn run(plan: RunConfig) -> Result<Sample, String> {
     Ok(sample(&figures))
 }
 
-/// Deletes files through the server, if its directory is not accessible directly.
-///
-/// # Errors
-///
-/// Message of the server.
-pub(crate) fn delete(
-    server: &RunningServer,
-    door: &Endpoint,
-    of: Transfer,
-    root: &str,
-) -> Result<(), String> {
-    let round = Round {
-        root,
-        is_prepared: true,
-        verify: false,
-    };
-    let plan = plan(server, door, of, round);
-    let servers = Servers::find(&plan)?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| error.to_string())?;
-    let deleted = runtime.block_on(async {
-        servers.log_in().await?;
-        let (content, files) = (Content::new(plan.seed), plan.files.clone().into());
-        match servers.session(0, &content, &files, false) {
-            Some(mut session) => session.delete(&plan.files.root).await,
-            None => Ok(()),
-        }
-    });
-    deleted.map_err(|failure| failure.to_string())
-}
-
 /// Returns the load generator's configuration for a round.
 pub(crate) fn plan(server: &RunningServer, door: &Endpoint, of: Transfer, round: Round<'_>) -> RunConfig {
     let mut access = door.access.clone();
     if let (Access::Sftp(access), Some(cipher)) = (&mut access, of.cipher) {
         access.cipher = <Cipher as clap::ValueEnum>::from_str(cipher, false).ok();
     }
-    // Each directory has its own content, the same for all servers. Garage would store repeated content only once.
+    // Each directory has its own content, the same for all servers. A store might keep repeated content only once.
     let seed = round
         .root
         .bytes()
@@ -164,7 +135,8 @@ pub(crate) fn plan(server: &RunningServer, door: &Endpoint, of: Transfer, round:
         grace: TIMEOUT,
         seed,
         pids: vec![server.pid],
-        settle: Some(server.idle_cores),
+        // The servers of plain files do no work after their replies.
+        settle: server.files.is_none().then_some(server.idle_cores),
         keep: true,
         is_prepared: round.is_prepared,
         json: None,

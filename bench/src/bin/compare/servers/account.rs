@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use loadtest::cli::{FtpTls, Passive};
+use loadtest::cli::FtpTls;
 use loadtest::tls::Trust;
 
 use super::login::{self, PASSWORD};
@@ -20,12 +20,16 @@ pub(super) struct Account {
 }
 
 impl Account {
-    /// Creates an account with a home directory.
+    /// Creates an account whose home directory shows `files`.
     ///
     /// Each server gets a new one: the home of an account cannot change while one of its sessions ends.
-    pub(super) fn new(home: &Path) -> Result<Self, String> {
+    pub(super) fn new(files: &Path) -> Result<Self, String> {
         static COUNT: AtomicU32 = AtomicU32::new(1);
         let name = format!("fgbench{}", COUNT.fetch_add(1, Ordering::Relaxed));
+        // vsftpd enters the home as the account, which may not pass the parents of `files`, such as `/root`.
+        let home = &Path::new("/etc").join(&name);
+        std::fs::create_dir(home).map_err(|error| format!("{}: {error}", home.display()))?;
+        run(Command::new("mount").arg("--bind").arg(files).arg(home), "")?;
         let options = [
             "--no-create-home",
             "--no-user-group",
@@ -42,7 +46,7 @@ impl Account {
     /// Returns the endpoints of an FTP server with explicit TLS.
     pub(super) fn doors(&self, address: SocketAddr, trust: &Trust) -> Result<Vec<Endpoint>, String> {
         let url = format!("ftp://{address}");
-        let access = |tls| login::ftp(&self.name, tls, Passive::Epsv, trust);
+        let access = |tls| login::ftp(&self.name, tls, trust);
         Ok(vec![
             Endpoint::new(Service::Ftp, &url, access(None), FILES)?,
             Endpoint::new(Service::Ftps, &url, access(Some(FtpTls::Explicit)), FILES)?,

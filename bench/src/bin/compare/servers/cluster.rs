@@ -9,7 +9,7 @@ use super::filegrid::{add_account, doors, keys};
 use super::login::USER;
 use super::process::Process;
 use super::{
-    Install, PEER, Role, RunningServer, ServerEnvironment, ServerKind, Service, garage, programs, seaweedfs,
+    Install, PEER, Role, RunningServer, ServerEnvironment, ServerKind, Service, programs, seaweedfs,
 };
 use crate::http::{Request, authorization, send_request};
 
@@ -30,7 +30,7 @@ pub(crate) fn relayed() -> Vec<ServerKind> {
     ]
 }
 
-/// Returns the cluster with one, two and three copies of each file, and its peers with as many.
+/// Returns the cluster with one, two and three copies of each file, and SeaweedFS with as many.
 pub(crate) fn replicated() -> Vec<ServerKind> {
     let ours = [
         kind(ONE_COPY, Role::Variant, |place| start_busy(place, 1)),
@@ -39,8 +39,14 @@ pub(crate) fn replicated() -> Vec<ServerKind> {
             start_busy(place, 3)
         }),
     ];
-    let all = [ours, garage::replicated(), seaweedfs::replicated()];
-    all.into_iter().flatten().collect()
+    ours.into_iter().chain(seaweedfs::replicated()).collect()
+}
+
+/// Returns the cluster with two copies that runs the programs of `--baseline`.
+pub(crate) fn baseline() -> ServerKind {
+    kind("filegrid, baseline, two copies", Role::Variant, |place| {
+        start_busy(&place.for_baseline(), 2)
+    })
 }
 
 fn kind(
@@ -74,14 +80,15 @@ fn start_busy(place: &ServerEnvironment, replicas: u8) -> Result<RunningServer, 
 
 /// Starts the cluster. Clients connect to the node `number`.
 fn start(place: &ServerEnvironment, number: u16, replicas: u8) -> Result<RunningServer, String> {
-    let program =
-        programs::ours("filegrid").ok_or("not built; run cargo build --profile dist --workspace")?;
+    let program = place.filegrid()?;
     let first = free_ports()?;
     let mut command = Command::new(SCRIPT);
     command
         .arg(place.directory.join("cluster"))
         .env("PORT", first.to_string())
         .env("REPLICAS", replicas.to_string())
+        // The scrub would run during the turns of other clusters.
+        .env("FILEGRID_SCRUB_MIB_S", "0")
         .env("FILEGRID_BIN", program.parent().unwrap_or(&program));
     let mut process = Process::start(&mut command, &place.directory)?;
     // The example prints the keys of the first node's association first.

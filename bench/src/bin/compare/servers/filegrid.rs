@@ -3,10 +3,9 @@
 use std::process::Command;
 
 use filegrid_common::log_filter::LOG_FILTER;
-use loadtest::cli::Passive;
 use loadtest::profile::Operation;
 use loadtest::rest::{Keys, Listing};
-use loadtest::run_config::{Access, Credentials, Directories, HttpAccess, RestAccess, Store};
+use loadtest::run_config::{Access, Credentials, RestAccess};
 use loadtest::tls::Trust;
 use serde_json::{Value, json};
 
@@ -17,7 +16,7 @@ use super::{
 };
 use crate::http::{authorization, request_json};
 
-/// Returns the node with its default settings.
+/// Returns the node with its default settings, but without the scrub.
 pub(crate) fn kind() -> ServerKind {
     use Service::{Ftp, Ftps, Http, Https, Sftp};
     ServerKind {
@@ -27,7 +26,7 @@ pub(crate) fn kind() -> ServerKind {
         durable: true,
         install: Install::Ours,
         version: || programs::ours("filegrid").map(|_| env!("CARGO_PKG_VERSION").to_owned()),
-        start: |place| start(place, LOG_FILTER),
+        start,
         ..PEER
     }
 }
@@ -37,35 +36,7 @@ pub(crate) fn baseline() -> ServerKind {
     ServerKind {
         name: "filegrid, baseline",
         role: Role::Variant,
-        start: |place| {
-            let place = ServerEnvironment {
-                program: place.baseline.clone(),
-                ..place.clone()
-            };
-            start(&place, LOG_FILTER)
-        },
-        ..kind()
-    }
-}
-
-/// Returns a variant that shows the cost of the access log.
-pub(super) fn without_access_log() -> ServerKind {
-    ServerKind {
-        name: "filegrid, no access log",
-        role: Role::Variant,
-        speaks: &[Service::Http],
-        start: |place| start(place, &format!("{LOG_FILTER},access=off")),
-        ..kind()
-    }
-}
-
-/// Returns a variant whose clients send files by `PUT` to `/dav/` instead of forms.
-pub(super) fn by_put() -> ServerKind {
-    ServerKind {
-        name: "filegrid, PUT",
-        role: Role::Variant,
-        speaks: &[Service::Http],
-        start: start_for_put,
+        start: |place| start(&place.for_baseline()),
         ..kind()
     }
 }
@@ -131,37 +102,13 @@ impl TwoAssociations {
     }
 }
 
-fn start(place: &ServerEnvironment, log: &str) -> Result<RunningServer, String> {
-    let (mut process, ports) = launch(place, "off", &[("FILEGRID_LOG", log)])?;
+fn start(place: &ServerEnvironment) -> Result<RunningServer, String> {
+    // The scrub would count as reading back, and use the disk during the turns of other servers.
+    let settings = [("FILEGRID_LOG", LOG_FILTER), ("FILEGRID_SCRUB_MIB_S", "0")];
+    let (mut process, ports) = launch(place, "off", &settings)?;
     let doors = doors(keys(&mut process, "")?, &place.trust, &|name| port(&ports, name))?;
     add_account(doors.first())?;
     Ok(RunningServer::new(process, doors, None))
-}
-
-fn start_for_put(place: &ServerEnvironment) -> Result<RunningServer, String> {
-    // One token must be valid in all rounds.
-    let settings = [
-        ("FILEGRID_LOG", LOG_FILTER),
-        ("FILEGRID_TOKEN_LIFETIME_S", "86400"),
-    ];
-    let (mut process, ports) = launch(place, "off", &settings)?;
-    let doors = doors(keys(&mut process, "")?, &place.trust, &|name| port(&ports, name))?;
-    let http = doors.into_iter().next().ok_or("no endpoint for HTTP")?;
-    let access = HttpAccess {
-        store: Store::Put,
-        directories: Directories::Mkcol,
-        headers: authorization(&http)?,
-        signer: None,
-        archive: None,
-        trust: place.trust.clone(),
-    };
-    let door = Endpoint {
-        access: Access::Http(access),
-        operations: FILES,
-        base: "/dav".to_owned(),
-        ..http
-    };
-    Ok(RunningServer::new(process, vec![door], None))
 }
 
 /// Starts a node with an empty directory. Returns the ports that it has chosen.
@@ -170,8 +117,7 @@ fn launch(
     admin: &str,
     settings: &[(&str, &str)],
 ) -> Result<(Process, Value), String> {
-    let program = place.program.clone().or_else(|| programs::ours("filegrid"));
-    let program = program.ok_or("not built; run cargo build --profile dist -p filegrid")?;
+    let program = place.filegrid()?;
     let data = place.directory.join("data");
     let mut command = match place.launcher.split_first() {
         Some((launcher, arguments)) => {
@@ -224,7 +170,7 @@ pub(super) fn doors(
         listing: Listing::Files,
         trust: trust.clone(),
     });
-    let ftp = login::ftp(USER, None, Passive::Epsv, trust);
+    let ftp = login::ftp(USER, None, trust);
     let sftp = login::sftp();
     let door = |service, name: &str, access: &Access, operations| {
         let url = format!("{name}://127.0.0.1:{}", port(name)?);

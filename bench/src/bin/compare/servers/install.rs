@@ -17,14 +17,8 @@ pub(crate) enum Install {
     Apt(&'static str),
     /// Downloaded with apt and unpacked, with all missing dependencies.
     Unpack(&'static [&'static str]),
-    /// Installed with pip: package and version.
-    Pip(&'static str),
     /// Installed with micromamba from conda-forge, in an environment of its own.
     Conda(&'static str),
-    /// Installed with cargo: crate and version.
-    Cargo(&'static str),
-    /// Installed with cargo from a separate workspace of this repository, given by its directory.
-    Workspace(&'static str),
 }
 
 /// Installs a server.
@@ -42,19 +36,6 @@ pub(crate) fn install(source: Install) -> Result<(), String> {
         Install::Ours => run(Command::new("cargo").args(["build", "--release"])),
         Install::Apt(package) => run(Command::new("apt-get").args(["install", "-qy", package])),
         Install::Unpack(packages) => unpack(&peers, packages),
-        Install::Pip(package) => {
-            let python = peers.join("python");
-            run(Command::new("python3").args(["-m", "venv"]).arg(&python))?;
-            run(Command::new(python.join("bin/pip")).args(["install", "-q", package]))
-        }
-        Install::Cargo(package) => run(Command::new("cargo")
-            .args(["install", "--quiet", "--locked", "--root"])
-            .arg(&peers)
-            .arg(package)),
-        Install::Workspace(directory) => run(Command::new("cargo")
-            .args(["install", "--quiet", "--locked", "--root"])
-            .arg(&peers)
-            .args(["--path", directory])),
         Install::Conda(package) => run(Command::new("micromamba")
             .args(["create", "-qy", "--override-channels", "-c", "conda-forge", "-p"])
             .arg(peers.join(CONDA).join(package))

@@ -10,12 +10,12 @@ pub(super) const USER: &str = "bench";
 pub(super) const PASSWORD: &str = "bench-4711";
 
 /// Returns FTP credentials. Without `tls`, the target's URL decides on TLS.
-pub(super) fn ftp(user: &str, tls: Option<FtpTls>, passive: Passive, trust: &Trust) -> Access {
+pub(super) fn ftp(user: &str, tls: Option<FtpTls>, trust: &Trust) -> Access {
     Access::Ftp(FtpAccess {
         user: user.to_owned(),
         password: PASSWORD.to_owned(),
         tls,
-        passive,
+        passive: Passive::Epsv,
         trust: trust.clone(),
     })
 }

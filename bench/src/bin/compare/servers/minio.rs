@@ -13,11 +13,10 @@ pub(super) fn kind() -> ServerKind {
         name: "MinIO",
         speaks: &[Service::Http],
         flushes_content_only: true,
-        divisor: 4,
+        divisor: 12,
         install: Install::Conda(PACKAGE),
         version: || conda_version(PACKAGE),
         start,
-        deletes_directories: false,
         ..PEER
     }
 }

@@ -4,20 +4,14 @@ mod account;
 mod check;
 pub(crate) mod client_programs;
 pub(crate) mod cluster;
-mod copyparty;
-mod dufs;
 mod filegrid;
 mod floor;
-mod garage;
 mod install;
-mod libunftp;
 mod login;
 mod minio;
-mod miniserve;
 mod nginx;
 mod openssh;
 mod process;
-mod proftpd;
 mod programs;
 mod pure_ftpd;
 mod rclone;
@@ -39,7 +33,6 @@ pub(crate) use self::check::check;
 pub(crate) use self::filegrid::{TwoAssociations, baseline, kind as filegrid};
 pub(crate) use self::install::{Install, install};
 use self::process::Process;
-pub(crate) use self::programs::program_path;
 
 /// Protocol of an endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,18 +47,6 @@ pub(crate) enum Service {
     Ftps,
     /// SFTP.
     Sftp,
-}
-
-impl Service {
-    /// Returns the URL scheme. FTP with explicit TLS has the same as FTP.
-    fn scheme(self) -> &'static str {
-        match self {
-            Self::Http => "http",
-            Self::Https => "https",
-            Self::Ftp | Self::Ftps => "ftp",
-            Self::Sftp => "sftp",
-        }
-    }
 }
 
 /// Role of a server in the comparison.
@@ -89,16 +70,12 @@ pub(crate) struct ServerKind {
     pub(crate) role: Role,
     /// Supported protocols.
     pub(crate) speaks: &'static [Service],
-    /// True if the server can list a tree over HTTP in one response.
-    pub(crate) lists_trees: bool,
     /// True if only root can start the server.
     pub(crate) needs_root: bool,
     /// True if an acknowledged upload survives a power cut.
     pub(crate) durable: bool,
     /// True if the server flushes the content of an upload before the reply, but not its name.
     pub(crate) flushes_content_only: bool,
-    /// True if a directory can be deleted, in the file system or by one request.
-    pub(crate) deletes_directories: bool,
     /// Divisor of the number of small files in a round, for servers that would need minutes for all.
     pub(crate) divisor: u64,
     /// Source of the server.
@@ -131,11 +108,9 @@ const PEER: ServerKind = ServerKind {
     name: "",
     role: Role::Peer,
     speaks: &[],
-    lists_trees: false,
     needs_root: false,
     durable: false,
     flushes_content_only: false,
-    deletes_directories: true,
     divisor: 1,
     install: Install::Ours,
     version: || None,
@@ -176,6 +151,21 @@ impl ServerEnvironment {
         })
     }
 
+    /// Returns the environment in which the baseline takes the place of filegrid.
+    fn for_baseline(&self) -> Self {
+        Self {
+            program: self.baseline.clone(),
+            ..self.clone()
+        }
+    }
+
+    /// Returns the absolute path of the program `filegrid`.
+    fn filegrid(&self) -> Result<PathBuf, String> {
+        let program = self.program.clone().or_else(|| programs::ours("filegrid"));
+        let program = program.ok_or("not built; run cargo build --profile dist --workspace")?;
+        std::path::absolute(&program).map_err(|error| format!("{}: {error}", program.display()))
+    }
+
     /// Creates the directory of served files.
     fn files(&self) -> Result<PathBuf, String> {
         let files = self.directory.join("files");
@@ -193,13 +183,13 @@ impl ServerEnvironment {
     }
 
     /// Returns HTTP access to a file server without an API of its own.
-    fn http(&self, store: Store, directories: Directories, archive: Option<&str>) -> Access {
+    fn http(&self, directories: Directories) -> Access {
         Access::Http(HttpAccess {
-            store,
+            store: Store::Put,
             directories,
             headers: String::new(),
             signer: None,
-            archive: archive.map(str::to_owned),
+            archive: None,
             trust: self.trust.clone(),
         })
     }
@@ -220,12 +210,16 @@ pub(crate) struct RunningServer {
     _process: Process,
 }
 
-/// Cores that an idle cluster may use for its heartbeats, and for the scrub of each copy.
+/// Cores that an idle cluster may use for its heartbeats.
 const CLUSTER_IDLE_CORES: f64 = 0.25;
+
+/// Time for a server to exit before it is killed. Its data is never used again.
+const END_MAX: Duration = Duration::from_millis(300);
 
 impl RunningServer {
     /// Creates the handle of a server that accepts connections.
-    fn new(process: Process, endpoints: Vec<Endpoint>, files: Option<PathBuf>) -> Self {
+    fn new(mut process: Process, endpoints: Vec<Endpoint>, files: Option<PathBuf>) -> Self {
+        process.end_max = END_MAX;
         Self {
             pid: process.id(),
             endpoints,
@@ -283,34 +277,19 @@ impl Endpoint {
 
 /// Uploads and downloads.
 const FILES: &[Operation] = &[Operation::Upload, Operation::Download];
-/// Uploads, downloads and archives.
-const FILES_AND_ARCHIVES: &[Operation] = &[Operation::Upload, Operation::Download, Operation::Archive];
 
 /// Returns all servers, filegrid first.
 pub(crate) fn all() -> Vec<ServerKind> {
     vec![
         filegrid::kind(),
-        filegrid::without_access_log(),
-        filegrid::by_put(),
-        nginx::usual(),
-        nginx::with_buffer(),
-        copyparty::kind(),
-        dufs::kind(),
-        dufs::tls(),
-        miniserve::kind(),
-        miniserve::tls(),
-        rclone::webdav(),
+        nginx::kind(),
         minio::kind(),
-        garage::kind(),
         seaweedfs::kind(),
         vsftpd::kind(),
-        proftpd::kind(),
         pure_ftpd::kind(),
-        libunftp::kind(),
         openssh::kind(),
         openssh::with_fsync(),
         rclone::sftp(),
-        floor::plain(),
         floor::durable(),
     ]
 }

@@ -1,33 +1,25 @@
 //! nginx with its module for `PUT`.
 //!
-//! It runs with the default buffer, and with one that keeps 1 MiB of an upload in memory.
+//! It keeps 1 MiB of an upload in memory, which is faster than the default buffer.
 
-use loadtest::run_config::{Directories, Store};
+use loadtest::run_config::Directories;
 
 use super::process::{Process, configuration, free_address};
 use super::programs::Program;
 use super::{Endpoint, FILES, Install, PEER, RunningServer, ServerEnvironment, ServerKind, Service};
 
-pub(super) fn usual() -> ServerKind {
+pub(super) fn kind() -> ServerKind {
     ServerKind {
         name: "nginx",
         speaks: &[Service::Http, Service::Https],
         install: Install::Unpack(&["nginx"]),
         version: || Program::find("nginx")?.version(&["-v"]),
-        start: |place| start(place, "16k"),
+        start,
         ..PEER
     }
 }
 
-pub(super) fn with_buffer() -> ServerKind {
-    ServerKind {
-        name: "nginx, 1 MiB buffer",
-        start: |place| start(place, "1m"),
-        ..usual()
-    }
-}
-
-fn start(place: &ServerEnvironment, buffer: &str) -> Result<RunningServer, String> {
+fn start(place: &ServerEnvironment) -> Result<RunningServer, String> {
     let files = place.files()?;
     let (http, https) = (free_address()?, free_address()?);
     let directory = place.directory.display();
@@ -43,7 +35,7 @@ fn start(place: &ServerEnvironment, buffer: &str) -> Result<RunningServer, Strin
          access_log {directory}/access.log combined buffer=64k flush=1s; open_file_cache max=4096;\n\
          sendfile on; tcp_nopush on; keepalive_requests 10000000; \
          client_max_body_size 0;\n\
-         client_body_buffer_size {buffer}; client_body_temp_path {directory}/bodies;\n\
+         client_body_buffer_size 1m; client_body_temp_path {directory}/bodies;\n\
          proxy_temp_path {directory}/t1; fastcgi_temp_path {directory}/t2; uwsgi_temp_path {directory}/t3; \
          scgi_temp_path {directory}/t4;\n\
          server {{ listen {http}; listen {https} ssl; ssl_certificate {}; ssl_certificate_key {};\n\
@@ -61,7 +53,7 @@ fn start(place: &ServerEnvironment, buffer: &str) -> Result<RunningServer, Strin
         &place.directory,
     )?;
     process.wait_for_port(http)?;
-    let access = place.http(Store::Put, Directories::Implied, None);
+    let access = place.http(Directories::Implied);
     let doors = vec![
         Endpoint::new(Service::Http, &format!("http://{http}"), access.clone(), FILES)?,
         Endpoint::new(Service::Https, &format!("https://{https}"), access, FILES)?,

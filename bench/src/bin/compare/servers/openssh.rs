@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
+use loadtest::profile::Operation;
 use loadtest::run_config::{Access, SftpAccess};
 
 use super::process::{Process, configuration, free_address};
@@ -63,11 +64,13 @@ fn start(place: &ServerEnvironment, fsync: bool) -> Result<RunningServer, String
         depth: 1,
         fsync,
     });
+    // Downloads are the same in both variants.
+    let operations = if fsync { &[Operation::Upload] } else { FILES };
     let door = Endpoint {
         // Another root for paths needs a chroot, which requires that root owns the directory and all its
         // parents.
         base: files.display().to_string(),
-        ..Endpoint::new(Service::Sftp, &format!("sftp://{address}"), access, FILES)?
+        ..Endpoint::new(Service::Sftp, &format!("sftp://{address}"), access, operations)?
     };
     Ok(RunningServer::new(process, vec![door], Some(files)))
 }

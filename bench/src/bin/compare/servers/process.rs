@@ -14,7 +14,7 @@ use rustix::process::{Pid, PidfdFlags, Signal, kill_process_group, pidfd_open, p
 
 /// Maximum time for a server's start.
 const START_MAX: Duration = Duration::from_secs(60);
-/// Maximum time for a server to exit after SIGTERM.
+/// Default time for a server to exit after SIGTERM.
 const END_MAX: Duration = Duration::from_secs(10);
 /// Polling interval, which is also the precision of the measured start time.
 const LOOK: Duration = Duration::from_millis(2);
@@ -31,6 +31,8 @@ pub(super) struct Process {
     opened_after: Option<Duration>,
     /// Files outside the server's directory that are deleted after its end.
     pub(super) leftovers: Vec<PathBuf>,
+    /// Time between SIGTERM and SIGKILL.
+    pub(super) end_max: Duration,
 }
 
 impl Process {
@@ -58,6 +60,7 @@ impl Process {
             begun,
             opened_after: None,
             leftovers: Vec::new(),
+            end_max: END_MAX,
         })
     }
 
@@ -165,7 +168,7 @@ impl Drop for Process {
         self.signal(Signal::TERM);
         let terminated = clock::now();
         while let Ok(None) = self.child.try_wait() {
-            if terminated.elapsed() > END_MAX {
+            if terminated.elapsed() > self.end_max {
                 break;
             }
             pause(LOOK);

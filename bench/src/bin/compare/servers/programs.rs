@@ -28,15 +28,14 @@ impl Program {
     pub(super) fn find(name: &str) -> Option<Self> {
         let peers = std::env::current_dir().ok()?.join(PEERS);
         let unpacked = peers.join("packages");
-        let ours = [peers.join("bin"), peers.join("python/bin")].map(|directory| (directory, None));
         let packages =
             ["usr/sbin", "usr/bin"].map(|directory| (unpacked.join(directory), Some(unpacked.clone())));
         let path = std::env::var_os("PATH").unwrap_or_default();
         // The PATH of some users has no directories for daemons.
         let system = std::env::split_paths(&path).chain(["/usr/sbin".into(), "/usr/local/sbin".into()]);
         let system = system.map(|directory| (directory, None));
-        ours.into_iter()
-            .chain(packages)
+        packages
+            .into_iter()
             .chain(system)
             .find_map(|(directory, unpacked)| {
                 let path = directory.join(name);
@@ -58,12 +57,6 @@ impl Program {
         command
     }
 
-    /// Returns the installation prefix, usually `/usr`, which contains the libraries.
-    pub(super) fn prefix(&self) -> Option<PathBuf> {
-        let path = self.path.canonicalize().ok()?;
-        Some(path.parent()?.parent()?.to_owned())
-    }
-
     /// Returns the version from the program's output.
     pub(super) fn version(&self, arguments: &[&str]) -> Option<String> {
         let output = self.command().args(arguments).output().ok()?;
@@ -82,11 +75,6 @@ impl Program {
         child.wait().ok()?;
         version_in(text.get(..received.ok()?)?)
     }
-}
-
-/// Returns the path of a program below [`PEERS`] or in the system.
-pub(crate) fn program_path(name: &str) -> Option<PathBuf> {
-    Program::find(name).map(|program| program.path)
 }
 
 /// Returns the first version number in a text.

@@ -12,12 +12,12 @@ use super::process::Process;
 use super::{Endpoint, FILES, Service};
 use crate::http::{Request, send_request};
 
-/// ID of the key, in the form that Garage requires.
+/// ID of the key.
 pub(super) const KEY_ID: &str = "GK0123456789abcdef01234567";
-/// Secret of the key, in the form that Garage requires.
+/// Secret of the key.
 pub(super) const SECRET: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 /// Region of the signatures.
-pub(super) const REGION: &str = "us-east-1";
+const REGION: &str = "us-east-1";
 /// Path of the bucket.
 const BUCKET: &str = "/bench";
 

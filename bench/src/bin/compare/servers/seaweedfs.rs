@@ -5,7 +5,7 @@
 
 use std::process::Stdio;
 
-use loadtest::run_config::{Directories, Store};
+use loadtest::run_config::Directories;
 
 use super::process::{Process, free_address};
 use super::programs::{conda_command, conda_version};
@@ -21,8 +21,7 @@ pub(super) fn kind() -> ServerKind {
         name: "SeaweedFS",
         speaks: &[Service::Http],
         flushes_content_only: true,
-        deletes_directories: false,
-        divisor: 4,
+        divisor: 12,
         install: Install::Conda(PACKAGE),
         version: || conda_version(PACKAGE),
         start: start::<1>,
@@ -115,7 +114,7 @@ fn start<const COPIES: usize>(place: &ServerEnvironment) -> Result<RunningServer
             COPIES - 1
         ),
     )?;
-    let access = place.http(Store::Put, Directories::Implied, None);
+    let access = place.http(Directories::Implied);
     let door = Endpoint {
         base: BASE.to_owned(),
         ..Endpoint::new(Service::Http, &format!("http://{filer}"), access, FILES)?

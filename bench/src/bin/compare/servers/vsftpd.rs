@@ -26,13 +26,12 @@ fn start(place: &ServerEnvironment) -> Result<RunningServer, String> {
     std::fs::create_dir_all(&empty).map_err(|error| format!("{}: {error}", empty.display()))?;
     let settings = format!(
         "listen=YES\nlisten_address=127.0.0.1\nlisten_port={}\nbackground=NO\nanonymous_enable=NO\nlocal_enable=YES\n\
-         write_enable=YES\nlocal_root={}\nchroot_local_user=YES\nallow_writeable_chroot=YES\nxferlog_enable=YES\n\
+         write_enable=YES\nchroot_local_user=YES\nallow_writeable_chroot=YES\nxferlog_enable=YES\n\
          vsftpd_log_file={}/access.log\nseccomp_sandbox=NO\nmax_clients=0\nmax_per_ip=0\nlocal_umask=022\n\
          ssl_enable=YES\nrsa_cert_file={}\n\
          rsa_private_key_file={}\nforce_local_logins_ssl=NO\nforce_local_data_ssl=NO\nrequire_ssl_reuse=NO\n\
          ssl_ciphers=HIGH\nsecure_chroot_dir={}\n",
         address.port(),
-        files.display(),
         place.directory.display(),
         place.certificate.display(),
         place.key.display(),
