@@ -44,12 +44,13 @@ pub fn node_command(data: &Path) -> Command {
 /// Returns a command like [`node_command`], with changes to the configuration.
 pub fn node_command_with(data: &Path, settings: &[(&str, &str)]) -> Command {
     let mut command = Command::new(program());
-    command.arg("--data").arg(data).args(["--shards", "2"]);
+    let setting = |name: &str| Some(settings.iter().rfind(|(key, _)| *key == name)?.1);
+    command.arg("--data").arg(data);
+    command.args(["--shards", setting("shards").unwrap_or("2")]);
     // A passive node takes its listeners only from options.
     for listener in ["listen", "listen_tls", "admin", "metrics"] {
-        let setting = settings.iter().rfind(|(key, _)| *key == listener);
         command.arg(format!("--{}", listener.replace('_', "-")));
-        command.arg(setting.map_or("127.0.0.1:0", |(_, address)| *address));
+        command.arg(setting(listener).unwrap_or("127.0.0.1:0"));
     }
     for listener in ["FILEGRID_FTP", "FILEGRID_FTPS", "FILEGRID_SFTP"] {
         command.env(listener, "127.0.0.1:0");
