@@ -331,3 +331,22 @@ fn the_service_manager_learns_the_state_of_the_node() {
     wait_for("STOPPING=1");
     assert!(server.wait_for_end().success());
 }
+
+#[test]
+fn the_settings_decide_the_number_of_threads() {
+    for (setting, prefix, count) in [
+        (("login_threads", "0"), "login", 1),
+        (("login_threads", "-1"), "login", 2),
+        (("shards", "1"), "ssh-", 1),
+    ] {
+        let server = Server::start_with(&[setting]);
+        let count_threads = || {
+            let threads = std::fs::read_dir(format!("/proc/{}/task", server.pid())).unwrap();
+            let names = threads
+                .flatten()
+                .flat_map(|thread| std::fs::read_to_string(thread.path().join("comm")));
+            names.filter(|name| name.starts_with(prefix)).count()
+        };
+        filegrid_harness::poll_eq!(count_threads(), count);
+    }
+}

@@ -142,8 +142,8 @@ pub struct RawConfig {
     pub token_lifetime_s: u64,
     /// Age at which the signing key is replaced.
     pub key_rotation_days: u64,
-    /// Number of threads that check passwords.
-    pub login_threads: u32,
+    /// Number of threads that check passwords; negative to follow the number of shards.
+    pub login_threads: i32,
     /// Maximum number of HTTP logins of an association that wait for these threads.
     pub logins_waiting_max: u32,
     /// Origins of web pages that may call the API; `*` allows all.
@@ -260,7 +260,7 @@ impl Default for RawConfig {
             events_max_mib: 1024,
             token_lifetime_s: 900,
             key_rotation_days: 30,
-            login_threads: 0,
+            login_threads: -1,
             logins_waiting_max: 64,
             cors_origins: Vec::new(),
             trusted_proxies: Vec::new(),

@@ -174,11 +174,9 @@ fn start_login(
     secrets: &Arc<SecretBox>,
 ) -> Result<Arc<Login>, String> {
     let raw = &config.raw;
-    let threads = match raw.login_threads {
-        // Each running hash takes 19 MiB, and transfers need cores too.
-        0 => usize::from(config.shards / 2).clamp(2, 16),
-        threads => threads as usize,
-    };
+    // Each running hash takes 19 MiB, and transfers need cores too.
+    let automatic = usize::from(config.shards / 2).clamp(2, 16);
+    let threads = usize::try_from(raw.login_threads).unwrap_or(automatic);
     Login::start(
         Arc::clone(registry),
         Arc::clone(secrets),
