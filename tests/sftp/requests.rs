@@ -464,3 +464,17 @@ fn the_listing_of_a_file_is_no_such_file() {
     server.put("/f", b"x");
     assert_eq!(Sftp::start(&server).path(11, "/f"), NO_SUCH_FILE);
 }
+
+#[test]
+fn a_read_contains_no_bytes_of_an_earlier_one() {
+    let server = server();
+    let mut sftp = Sftp::start(&server);
+    let files = [("/a", random_bytes(1 << 18, 1)), ("/b", random_bytes(50_000, 2))];
+    files.iter().for_each(|(path, bytes)| sftp.put(path, bytes));
+    for (path, bytes) in &files {
+        let open = sftp.open(path, READ);
+        for (at, piece) in (0..).step_by(1 << 15).zip(bytes.chunks(1 << 15)) {
+            assert!(sftp.read(&open, at, 1 << 15).unwrap() == piece, "{path} at {at}");
+        }
+    }
+}

@@ -10,6 +10,7 @@ use tokio::sync::watch;
 
 use super::checksum_command::STREAM_SWITCH;
 use super::flow_control::{Flow, Replies};
+use super::reply_buffers;
 use crate::limits::{SFTP_REPLIES_DISCARDED_MAX_BYTES, SSH_OUTPUT_MESSAGE_BYTES};
 
 /// Type of extended data that clients show as standard error (RFC 4254 §5.2).
@@ -52,7 +53,7 @@ impl ChannelOutput {
         let mut discarded = 0;
         while let Some(reply) = replies.next().await {
             let bytes = reply.len();
-            match self.send_reply(reply.into()).await {
+            match self.send_reply(reply_buffers::lend(reply)).await {
                 Ok(()) => flow.touch(),
                 // libssh2 closes the channel behind the last byte of an upload, which must still be stored.
                 Err(Undelivered::ChannelClosed) if discarded + bytes <= SFTP_REPLIES_DISCARDED_MAX_BYTES => {

@@ -266,6 +266,19 @@ impl Flow {
         }
     }
 
+    /// Waits until the connection is aborted. Only the writing task may call this.
+    pub(super) async fn wait_for_cut(&self) {
+        let poll = |cx: &mut Context<'_>| {
+            self.watch_writing(cx);
+            if self.is_cut() {
+                Poll::Ready(())
+            } else {
+                Poll::Pending
+            }
+        };
+        std::future::poll_fn(poll).await;
+    }
+
     /// Wakes the writing task when the connection is aborted.
     pub(super) fn watch_writing(&self, cx: &mut Context<'_>) {
         self.writer.register(cx.waker());

@@ -10,6 +10,7 @@
 //! | `unix_socket`, `raw_session` | SFTP without SSH, for `filegrid sftp-stdio` |
 //! | `relay`, `reply_timeout` | sessions that run on the home node, and the timeout for its replies |
 //! | `session_input`, `queued_request`, `flow_control` | received bytes to queued requests, within limits |
+//! | `reply_buffers` | reused memory of large replies |
 //! | `service`, `session`, `pending_changes` | sessions, each on the shard that owns its association |
 //! | `path_requests`, `handle_requests` | requests by path and by handle |
 //! | `handles`, `read_handle`, `dir_handle`, `write_handle` | open files and directories |
@@ -39,6 +40,7 @@ mod raw_session;
 mod read_handle;
 mod relay;
 mod reply;
+mod reply_buffers;
 mod reply_timeout;
 pub mod scp;
 mod server;

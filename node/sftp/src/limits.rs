@@ -40,6 +40,8 @@ pub(crate) const SFTP_TIGHT_WINDOW_BYTES: u32 = 16;
 ///
 /// SSH requires 32 KiB. Twice that saves work and leaves room for the packet's own fields.
 pub(crate) const SFTP_CHANNEL_PACKET_BYTES: u32 = 64_000;
+/// Read buffer of an SSH connection: enough for a request that writes a small file.
+pub(crate) const SSH_INPUT_BUFFER_BYTES: usize = 8 << 10;
 /// Longest data in a message to the client: the size that every client accepts (RFC 4253 §6.1).
 pub(crate) const SSH_OUTPUT_MESSAGE_BYTES: usize = 32 << 10;
 /// Messages of a connection that wait for russh, which sends them with one system call.
@@ -93,7 +95,7 @@ pub(crate) const SFTP_WAITING_PER_ADDRESS_MAX_COUNT: usize = 256 - SFTP_STARTS_P
 pub(crate) const SFTP_PASSWORDS_MAX_COUNT: usize = 4096;
 /// Such connections of one address. Further ones keep their turn.
 pub(crate) const SFTP_PASSWORDS_PER_ADDRESS_MAX_COUNT: usize = 256;
-/// Interval at which a waiting connection looks for room, or for the end of its client.
+/// Interval at which a waiting connection looks for room.
 pub(crate) const SFTP_WAITING_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Timeout for the identification string and the key exchange of an SSH connection.
 pub(crate) const SSH_KEY_EXCHANGE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -12,9 +12,11 @@ use filegrid_base::open_sessions::OpenSession;
 use filegrid_files::limits::SESSION_CHECK_INTERVAL_MS;
 use filegrid_net::limits::SESSION_QUIET;
 use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::Notify;
 
 use super::flow_control::Flow;
 use super::login_turns::LoginTurn;
+use super::reply_buffers;
 use crate::limits::SSH_KEY_EXCHANGE_TIMEOUT;
 
 /// An open connection as other tasks see it.
@@ -91,6 +93,7 @@ pub(super) struct Connections {
     all: Mutex<List>,
     /// Connections before login, oldest first.
     starting: Mutex<List>,
+    added: Notify,
 }
 
 impl Connections {
@@ -99,6 +102,7 @@ impl Connections {
             lock(&self.starting).push(Arc::downgrade(live));
         }
         lock(&self.all).push(Arc::downgrade(live));
+        self.added.notify_one();
     }
 
     /// Closes a connection before login to make room; returns false if there is none.
@@ -130,6 +134,10 @@ impl Connections {
     pub(super) async fn close_changed_accounts(&self, registry: &RegistryCache) {
         let mut seen = None;
         loop {
+            reply_buffers::free_spare();
+            if lock(&self.all).is_empty() {
+                self.added.notified().await;
+            }
             tokio::time::sleep(Duration::from_millis(SESSION_CHECK_INTERVAL_MS)).await;
             let version = Some(registry.version());
             let changed = std::mem::replace(&mut seen, version) != version;

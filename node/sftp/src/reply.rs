@@ -7,6 +7,7 @@ use filegrid_files::list_format::Attrs;
 use super::attributes::put_attrs;
 use super::field_reader::{put_string, put_u32, put_u64};
 use super::packet::HandleId;
+use super::reply_buffers;
 
 /// Protocol version in the reply to INIT.
 const VERSION: u32 = 3;
@@ -151,13 +152,14 @@ impl SftpReply {
         reply.done()
     }
 
-    /// Returns a reply to READ with `length` zero bytes at [`DATA_AT`], for the caller to fill.
+    /// Returns a reply to READ with `length` old bytes at [`DATA_AT`], which the caller must overwrite.
     #[must_use]
     pub(crate) fn data(id: u32, length: usize) -> Vec<u8> {
         let mut reply = Self::new(103, id);
         put_u32(&mut reply.0, u32::try_from(length).unwrap_or(u32::MAX));
-        reply.0.resize(DATA_AT + length, 0);
-        reply.done()
+        let mut buffer = reply_buffers::take(DATA_AT + length);
+        buffer.splice(..DATA_AT, reply.0);
+        Self(buffer).done()
     }
 
     /// Returns a NAME reply with one name and no attributes.

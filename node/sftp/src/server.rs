@@ -23,7 +23,7 @@ use filegrid_net::{ConnectionLimiter, ConnectionPermit, Parsed, Proxies, parse_p
 use russh::keys::{Algorithm, EcdsaCurve, HashAlg, PrivateKey};
 use russh::server::run_stream;
 use russh::{Limits, MethodKind, MethodSet, Preferred, SshId, cipher, compression, kex, mac};
-use tokio::io::AsyncReadExt as _;
+use tokio::io::{AsyncReadExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
@@ -39,8 +39,8 @@ use super::{relay, unix_socket};
 use crate::limits::{
     SFTP_AUTH_TRIES_MAX_COUNT, SFTP_CHANNEL_PACKET_BYTES, SFTP_KEEPALIVES_MAX_COUNT,
     SFTP_PASSWORDS_MAX_COUNT, SFTP_PASSWORDS_PER_ADDRESS_MAX_COUNT, SFTP_STARTS_MAX_COUNT, SFTP_WINDOW_BYTES,
-    SSH_IDENTIFICATION_MAX_BYTES, SSH_KEY_EXCHANGE_TIMEOUT, SSH_OUTPUT_MESSAGES_MAX_COUNT, SSH_REKEY_BYTES,
-    SSH_REKEY_INTERVAL,
+    SSH_IDENTIFICATION_MAX_BYTES, SSH_INPUT_BUFFER_BYTES, SSH_KEY_EXCHANGE_TIMEOUT,
+    SSH_OUTPUT_MESSAGES_MAX_COUNT, SSH_REKEY_BYTES, SSH_REKEY_INTERVAL,
 };
 
 /// Supported authentication methods.
@@ -427,6 +427,8 @@ async fn serve(
     let started = tokio::time::Instant::now();
     let deadline = started + shared.settings.login_timeout;
     let greeted = deadline.min(started + SSH_KEY_EXCHANGE_TIMEOUT);
+    // russh reads the length of a message, then the rest, and then finds the socket empty: three system calls.
+    let stream = BufReader::with_capacity(SSH_INPUT_BUFFER_BYTES, stream);
     let wire = ThrottledStream::new(stream, Arc::clone(&flow));
     let running = run_stream(Arc::clone(&shared.config), wire, handler);
     let running = match tokio::time::timeout_at(greeted, running).await {

@@ -1,20 +1,21 @@
 //! Logins of an SSH connection, by password, key or both.
 
+use std::io;
+
 use filegrid_auth::session_log::Operation;
 use filegrid_auth::{AccountPrincipal, LoginMethod};
 use filegrid_base::error::Error;
 use filegrid_base::metrics::ClientProtocol;
 use filegrid_files::limits::LOGIN_FAILURES_MAX_COUNT;
 use filegrid_tree::Protocol;
-use futures::FutureExt as _;
 use russh::keys::{Algorithm, HashAlg, PublicKey};
 use russh::server::Auth;
 use russh::{MethodKind, MethodSet};
 use tokio::io::Interest;
+use tokio::net::TcpStream;
 
 use super::{Connection, ConnectionError};
 use crate::certificate::is_accepted;
-use crate::limits::SFTP_WAITING_POLL_INTERVAL;
 
 /// Reason of a failed login with a key that the account does not have.
 pub(super) const UNKNOWN_KEY: &str = "the name or the public key is not valid";
@@ -47,15 +48,6 @@ impl Connection {
         Auth::Accept
     }
 
-    /// Returns true if the client has disconnected, or the node has cut the connection.
-    fn is_abandoned(&self) -> bool {
-        let state = self
-            .watched
-            .as_ref()
-            .and_then(|socket| socket.ready(Interest::READABLE).now_or_never()?.ok());
-        self.flow.is_cut() || state.is_some_and(|state| state.is_read_closed())
-    }
-
     pub(super) async fn password(&mut self, user: &str, password: &str) -> Result<Auth, ConnectionError> {
         self.live.note_login();
         let operation = Operation::new("login", &[]);
@@ -67,15 +59,13 @@ impl Connection {
             self.live.end_turn();
         }
         let login = &self.shared.login;
-        let mut check = Box::pin(login.account(user, password.to_owned(), self.log.client, Protocol::Sftp));
-        let result = loop {
-            match tokio::time::timeout(SFTP_WAITING_POLL_INTERVAL, &mut check).await {
-                Ok(result) => break result.and_then(|account| self.check_key_first(account)),
-                Err(_) if self.is_abandoned() => return Err(ConnectionError::Abandoned),
-                Err(_) => {}
-            }
+        let check = Box::pin(login.account(user, password.to_owned(), self.log.client, Protocol::Sftp));
+        let result = tokio::select! {
+            biased;
+            result = check => result.and_then(|account| self.check_key_first(account)),
+            () = self.flow.wait_for_cut() => return Err(ConnectionError::Abandoned),
+            () = wait_for_close(self.watched.as_ref()) => return Err(ConnectionError::Abandoned),
         };
-        drop(check);
         let is_wrong = matches!(result, Err(Error::Unauthorized(_)));
         // JSch answers the prompt with nothing if it has only a key, whose refusal is the cause.
         if is_wrong && password.is_empty() && self.refused_key.is_some() {
@@ -216,6 +206,21 @@ impl Connection {
             .note_success(&attempt, &facts.unwrap_or_default())
             .await;
         self.accept(account, &Operation::new("login", &[]))
+    }
+}
+
+/// Waits until the client has disconnected, without reading from its socket.
+async fn wait_for_close(socket: Option<&TcpStream>) {
+    let Some(socket) = socket else {
+        return std::future::pending().await;
+    };
+    while socket
+        .ready(Interest::READABLE)
+        .await
+        .is_ok_and(|state| !state.is_read_closed())
+    {
+        // The bytes are for russh. After this error, tokio waits for the next event of the socket.
+        let _ = socket.try_io::<()>(Interest::READABLE, || Err(io::ErrorKind::WouldBlock.into()));
     }
 }
 

@@ -16,6 +16,7 @@ use super::braces;
 use super::channel_io::{Pipe, Stop};
 use super::command::{Line, Scp};
 use crate::limits::SCP_DEPTH_MAX_COUNT;
+use crate::reply_buffers;
 
 /// Next item to send.
 enum Next {
@@ -195,7 +196,7 @@ async fn send_file(
             );
             return Err(Stop::Silently);
         }
-        let mut piece = vec![0; reading.rest(at, COLD_READ_BYTES)];
+        let mut piece = reply_buffers::take(reading.rest(at, COLD_READ_BYTES));
         let is_over = || session.flow.is_cut() || session.outlet.is_gone();
         session
             .files
