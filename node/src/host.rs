@@ -27,6 +27,9 @@ use crate::invitation;
 use crate::limits::LAST_DRAIN;
 use crate::node::{Node, Role, Seat, data_dir, ports};
 
+/// Interval at which a process with replicas checks that its parts run.
+const REPLICA_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
 /// A running process of `filegrid`.
 pub struct Host {
     nodes: Arc<Nodes>,
@@ -189,6 +192,14 @@ impl Host {
     pub fn check(&self) -> Result<(), String> {
         self.nodes.check_threads(self.replication.as_ref())?;
         self.nodes.with_front(|front| front.check()).unwrap_or(Ok(()))
+    }
+
+    /// Returns the interval for [`Self::check`]. Other nodes may wait for a failed process to end.
+    #[must_use]
+    pub fn check_interval(&self) -> Duration {
+        self.replication
+            .as_ref()
+            .map_or(clock::TICK, |_| REPLICA_CHECK_INTERVAL)
     }
 
     /// Returns true if all shards have shown that they run since the last call that returned true.

@@ -83,7 +83,7 @@ pub(crate) const MOVE_FROZEN_MAX: Duration = Duration::from_secs(5);
 pub(crate) const ACTIVITIES_QUEUE_MAX_BYTES: usize = 32 << 20;
 /// The same for all associations together.
 pub(crate) const ACTIVITIES_QUEUES_MAX_BYTES: usize = 128 << 20;
-/// Interval at which an idle node notes that it has lost no activity. A gap begins at the last note.
+/// Interval at which an idle group notes that it has lost no activity. A gap begins at the last note.
 pub(crate) const ACTIVITIES_MARK_IDLE_MS: i64 = 60_000;
 /// Time that a stop waits for the last activities.
 pub(crate) const ACTIVITIES_STOP_TIMEOUT: Duration = Duration::from_secs(2);

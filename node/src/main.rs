@@ -3,7 +3,6 @@
 mod allocator;
 
 use std::process::ExitCode;
-use std::time::Duration;
 
 use clap::Parser as _;
 use filegrid::cli::{self, Cli, Command, Signals};
@@ -55,7 +54,7 @@ fn serve(mut config: Config) -> Result<(), String> {
         }
         allocator::release_free_memory();
         manager.beat(|| node.take_heartbeats());
-        std::thread::park_timeout(Duration::from_millis(50));
+        Signals::wait(node.check_interval());
     }
     tracing::info!("stopping");
     manager.stop(node.stop_time());

@@ -7,6 +7,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
+use std::thread::Thread;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -16,6 +17,7 @@ use filegrid_base::primary::Primary;
 use filegrid_common::registry::{MovePhase, Registry, RowChange};
 use filegrid_common::threads;
 use filegrid_tree::AssociationId;
+use futures::channel::mpsc;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::registry_file::{self, StoredRegistry};
@@ -26,8 +28,8 @@ use crate::limits::{
     REGISTRY_CONFIRMED_SAVE_MS,
 };
 
-/// Interval at which the thread checks if the copy on disk has to be rewritten.
-const SAVE_INTERVAL: Duration = Duration::from_millis(100);
+/// Interval at which the thread retries a failed rewrite, and looks at the time of the last contact.
+const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Registry in memory and on disk.
 pub struct RegistryCache {
@@ -62,6 +64,9 @@ struct ProcessState {
     /// Address at which the process reaches its own relay port.
     relay: OnceLock<String>,
     rollback: Rollback,
+    /// Thread that rewrites the copy on disk.
+    saver: OnceLock<Thread>,
+    subscribers: Mutex<Vec<mpsc::Sender<()>>>,
 }
 
 /// State of the copy on disk.
@@ -141,12 +146,28 @@ impl RegistryCache {
         });
         self.node.store(node, Ordering::Release);
         self.contact_timeout_ms.store(patience_ms, Ordering::Release);
+        self.notify();
     }
 
     /// Sets the ID in the certificate of this node, and its right to serve a group. Acts only once.
     pub fn set_host(&self, host: u64, primary: Option<Arc<dyn Primary>>) {
         let _ = self.host.set(host);
         let _ = primary.map(|primary| self.primary.set(primary));
+        self.notify();
+    }
+
+    /// Returns a stream with an item whenever the version or [`Self::is_replaceable`] may have changed.
+    #[must_use]
+    pub fn subscribe(&self) -> mpsc::Receiver<()> {
+        let (sender, changes) = mpsc::channel(0);
+        lock(&self.process.subscribers).push(sender);
+        changes
+    }
+
+    fn notify(&self) {
+        // A full channel already has an item that its subscriber will see.
+        lock(&self.process.subscribers)
+            .retain_mut(|sender| sender.try_send(()).is_ok() || !sender.is_closed());
     }
 
     /// Returns the ID by which operators know this node, whichever group it serves.
@@ -256,6 +277,17 @@ impl RegistryCache {
         self.is_cut_off() || self.check_lease().is_err()
     }
 
+    /// Returns true if the mere passing of time can change [`Self::may_be_replaced`].
+    #[must_use]
+    pub fn is_replaceable(&self) -> bool {
+        self.needs_contact() || self.primary.get().is_some()
+    }
+
+    /// Returns false for a node with an embedded member, which is never cut off.
+    fn needs_contact(&self) -> bool {
+        self.contact_timeout_ms.load(Ordering::Acquire) < i64::MAX
+    }
+
     /// Returns the current registry.
     #[must_use]
     pub fn current(&self) -> Arc<Registry> {
@@ -301,7 +333,12 @@ impl RegistryCache {
         drop(written);
         self.current.store(registry);
         self.version.fetch_add(1, Ordering::AcqRel);
+        let is_due = saved.as_ref().is_some_and(|saved| saved.copy.is_due());
         drop((saved, writes));
+        if is_due && let Some(saver) = self.process.saver.get() {
+            saver.unpark();
+        }
+        self.notify();
     }
 
     /// Returns the reason why the settings of an association may remove nothing; `None` if they may.
@@ -473,7 +510,8 @@ impl RegistryCache {
         }
         let mut saved = lock(file);
         let confirmed_ms = self.confirmed_ms.load(Ordering::Acquire);
-        if is_due || confirmed_ms - saved.confirmed_ms >= REGISTRY_CONFIRMED_SAVE_MS {
+        let is_outdated = confirmed_ms - saved.confirmed_ms >= REGISTRY_CONFIRMED_SAVE_MS;
+        if is_due || (is_outdated && self.needs_contact()) {
             self.note(&mut saved)?;
         }
         Ok(())
@@ -494,7 +532,7 @@ impl RegistryCache {
     /// If the thread cannot be started.
     pub fn start_saving(self: &Arc<Self>) -> std::io::Result<()> {
         let mut logged = None;
-        threads::spawn_periodic("registry", self, SAVE_INTERVAL, move |file| {
+        let saver = threads::spawn_paced("registry", self, move |file| {
             let failed = file.rewrite_if_due().err();
             if failed != logged {
                 if let Some(error) = &failed {
@@ -502,7 +540,10 @@ impl RegistryCache {
                 }
                 logged = failed;
             }
-        })
+            SAVE_INTERVAL
+        })?;
+        let _ = self.process.saver.set(saver);
+        Ok(())
     }
 }
 

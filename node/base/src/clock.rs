@@ -1,6 +1,10 @@
 //! Clocks. No other module reads them directly.
 
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
+
+/// Interval of the tick that periodic tasks share, so that their thread wakes up for all at once.
+pub const TICK: Duration = Duration::from_millis(250);
 
 /// Returns the wall-clock time in Unix milliseconds; 0 if the clock is set to a time before 1970.
 #[must_use]
@@ -29,6 +33,24 @@ pub fn monotonic() -> Instant {
         return tokio::time::Instant::now().into_std();
     }
     Instant::now()
+}
+
+/// Returns the pause of a periodic task, shortened so that it ends at a [`TICK`].
+///
+/// A pause that is no multiple of the tick stays as it is.
+#[must_use]
+pub fn align(pause: Duration) -> Duration {
+    static FIRST_TICK: LazyLock<Instant> = LazyLock::new(monotonic);
+    // The first tick is a real time, on which a seeded run must not depend.
+    #[cfg(feature = "simulation")]
+    if is_simulated() {
+        return pause;
+    }
+    if !pause.as_nanos().is_multiple_of(TICK.as_nanos()) {
+        return pause;
+    }
+    let late_ns = (monotonic() - *FIRST_TICK).as_nanos() % TICK.as_nanos();
+    pause.saturating_sub(Duration::from_nanos(u64::try_from(late_ns).unwrap_or(0)))
 }
 
 fn since_epoch() -> Duration {

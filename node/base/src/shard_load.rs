@@ -6,15 +6,20 @@
 use std::cell::{Cell, OnceCell};
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;
+use std::pin::pin;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
+
+use futures::future::{Either, select};
+use tokio::sync::Notify;
 
 use crate::{clock, uring};
 
 /// Interval between two measurements.
 const INTERVAL: Duration = Duration::from_millis(20);
-/// The same while the load is below [`IDLE_PERCENT`].
+/// The same while the load is below [`IDLE_PERCENT`], and tasks of the shard ask for it.
 const IDLE_INTERVAL: Duration = Duration::from_millis(100);
 const IDLE_PERCENT: u8 = 5;
 /// Load below which a shard takes the connections whose changes it commits.
@@ -34,6 +39,8 @@ pub type ShardLoads = Arc<[AtomicU8]>;
 thread_local! {
     static LOADS: OnceCell<ShardLoads> = const { OnceCell::new() };
     static MINE: Cell<Option<u8>> = const { Cell::new(None) };
+    /// Reports that a task has asked for the load.
+    static DEMAND: Rc<Notify> = Rc::default();
     static MOVES_LEFT: Cell<u8> = const { Cell::new(0) };
 }
 
@@ -42,18 +49,33 @@ pub async fn measure(loads: ShardLoads, shard: u8) -> Option<()> {
     LOADS.with(|own| own.set(Arc::clone(&loads)).ok())?;
     let statistics = File::open("/proc/thread-self/schedstat").ok()?;
     let (mut since, mut before, mut load) = (clock::monotonic(), busy_ns(&statistics)?, 0);
+    let demand = DEMAND.with(Rc::clone);
     loop {
         MINE.set(Some(load));
         MOVES_LEFT.set(MOVES_MAX_COUNT);
         loads.get(usize::from(shard))?.store(load, Ordering::Relaxed);
         let is_idle = load < IDLE_PERCENT;
-        uring::sleep(if is_idle { IDLE_INTERVAL } else { INTERVAL }).await;
+        if !is_idle {
+            uring::sleep(INTERVAL).await;
+        } else if is_asked_before_tick(&demand).await {
+            // The idle time so far would hide a load that begins now.
+            (since, before) = (clock::monotonic(), busy_ns(&statistics).unwrap_or(before));
+            uring::sleep(IDLE_INTERVAL).await;
+        }
         let (now, busy) = (clock::monotonic(), busy_ns(&statistics).unwrap_or(before));
         let percent = 100 * busy.saturating_sub(before) / (now - since).as_nanos().max(1);
         let percent = u8::try_from(percent.min(100)).unwrap_or(100);
         load = if is_idle { percent } else { load.midpoint(percent) };
         (since, before) = (now, busy);
     }
+}
+
+/// Waits for the next tick. Returns true as soon as a task asks for the load.
+async fn is_asked_before_tick(demand: &Notify) -> bool {
+    // In a very short measurement, the tasks of the tick would look like a load.
+    let pause = Some(clock::align(clock::TICK)).filter(|pause| *pause >= INTERVAL);
+    let tick = pin!(uring::sleep(pause.unwrap_or(IDLE_INTERVAL)));
+    matches!(select(pin!(demand.notified()), tick).await, Either::Left(_))
 }
 
 /// Returns the time in which this thread has run or waited for a core, if the kernel counts it.
@@ -68,6 +90,7 @@ fn busy_ns(statistics: &File) -> Option<u128> {
 /// Returns true if this shard has time for work that could wait.
 #[must_use]
 pub fn is_free() -> bool {
+    DEMAND.with(|demand| demand.notify_one());
     MINE.get().is_some_and(|load| load < FREE_PERCENT)
 }
 
@@ -76,6 +99,7 @@ pub fn is_free() -> bool {
 /// The caller must move it then, since the moves are counted.
 #[must_use]
 pub fn better_shard(here: usize, committer: usize, shards_count: usize) -> Option<usize> {
+    DEMAND.with(|demand| demand.notify_one());
     let load_of = |shard: usize| {
         let load = LOADS.with(|loads| Some(loads.get()?.get(shard)?.load(Ordering::Relaxed)));
         load.unwrap_or(0)

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use filegrid_auth::session_log::{Operation, SessionLog};
 use filegrid_auth::{AccountPrincipal, Login};
+use filegrid_base::clock;
 use filegrid_base::local_groups::Passage;
 use filegrid_base::metrics::ClientProtocol;
 use filegrid_base::open_sessions::{OpenSession, SessionWork};
@@ -195,7 +196,7 @@ impl FtpService {
     pub async fn end_changed_sessions(ftp: Weak<Self>) {
         let mut seen = None;
         loop {
-            uring::sleep(Duration::from_millis(SESSION_CHECK_INTERVAL_MS)).await;
+            uring::sleep(clock::align(Duration::from_millis(SESSION_CHECK_INTERVAL_MS))).await;
             let Some(ftp) = ftp.upgrade() else { return };
             let registry = ftp.login.registry();
             let version = Some(registry.version());

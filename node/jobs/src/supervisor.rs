@@ -27,7 +27,7 @@ use crate::reports::StoredHealth;
 use crate::rows::{remove_rows, stored_keys};
 use crate::{Job, JobKey, JobKind, Limit, Signal, TimeSlice, Turns};
 
-/// Interval at which idle jobs notice changes of the registry.
+/// Shortest interval at which idle jobs notice changes of the registry, or the end of a lease.
 ///
 /// Active ones notice them before each poll.
 const TICK: Duration = Duration::from_millis(100);
@@ -230,11 +230,15 @@ impl<K: JobKind> Supervisor<K> {
         let (mut tasks, mut synced, mut notice_position) = (JoinSet::new(), None, 0);
         let mut ticks = interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut registry_changes = self.registry.subscribe();
         loop {
+            let needs_tick =
+                self.registry.is_replaceable() || synced != Some((self.registry.version(), false));
             tokio::select! {
                 biased;
                 () = stop.stopped() => break,
-                _ = ticks.tick() => self.sync(&mut synced),
+                _ = ticks.tick(), if needs_tick => self.sync(&mut synced),
+                Some(()) = registry_changes.next(), if !needs_tick => {}
                 () = self.created.notified() => {
                     for job in std::mem::take(&mut self.table.lock().created) {
                         interests.iter().for_each(|interests| interests.add(job.key.association));

@@ -14,6 +14,7 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use filegrid_base::access_log::RequestId;
+use filegrid_base::clock;
 use filegrid_base::limits::RELAY_SILENCE_MAX;
 use filegrid_base::open_sessions::{OpenSession, Revocable};
 use filegrid_base::uring::{self, Socket};
@@ -478,13 +479,22 @@ impl TimeoutSweeper {
 
     /// Checks timeouts until all other references to the sweeper are dropped.
     pub async fn run(sweeper: Weak<Self>) {
+        let interval = Duration::from_millis(SWEEP_INTERVAL_MS);
+        let mut pause = interval;
         for sweep in (1..=SPARE_BUFFERS_SWEEPS_COUNT).cycle() {
-            uring::sleep(Duration::from_millis(SWEEP_INTERVAL_MS)).await;
+            uring::sleep(pause).await;
             let Some(sweeper) = sweeper.upgrade() else { return };
             sweeper.each(|watch| watch.tick(&sweeper.timeouts));
             if sweep == SPARE_BUFFERS_SWEEPS_COUNT {
                 buffer_pool::free_spare();
             }
+            // Connections count the sweeps, so a shorter pause would shorten their timeouts.
+            let is_unused = sweeper.watches.borrow().is_empty();
+            pause = if is_unused {
+                clock::align(interval)
+            } else {
+                interval
+            };
         }
     }
 

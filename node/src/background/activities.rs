@@ -96,7 +96,7 @@ impl ActivityWriter {
         let [collector, receiver, marker] = [(); 3].map(|()| Rc::clone(&writer));
         shard.spawn(async move |_| {
             loop {
-                uring::sleep(SHORT_PAUSE).await;
+                uring::sleep(clock::align(SHORT_PAUSE)).await;
                 collector.collect(false);
             }
         });
@@ -337,15 +337,18 @@ impl ActivityWriter {
     }
 
     async fn keep_mark(&self) {
+        let idle_ms = match self.shard.context.role {
+            // The disk of an idle single server may sleep.
+            Role::Alone => i64::MAX,
+            Role::Front | Role::Primary(_) | Role::Copy => ACTIVITIES_MARK_IDLE_MS,
+        };
         let mut marked_ms = clock::now_ms();
         while self.has_logs() && !self.is_closed.get() {
-            if self.has_stored.take()
-                || !(0..ACTIVITIES_MARK_IDLE_MS).contains(&(clock::now_ms() - marked_ms))
-            {
+            if self.has_stored.take() || !(0..idle_ms).contains(&(clock::now_ms() - marked_ms)) {
                 marked_ms = clock::now_ms();
                 self.write_mark(None).await;
             }
-            uring::sleep(super::SECOND).await;
+            uring::sleep(clock::align(super::SECOND)).await;
         }
     }
 

@@ -48,7 +48,7 @@ use std::time::Duration;
 
 use filegrid_api::FolderCreator;
 use filegrid_base::error::Error;
-use filegrid_base::uring;
+use filegrid_base::{clock, uring};
 use filegrid_store::disk::Disk;
 use filegrid_store::{Committer, Store};
 use futures::future::{AbortHandle, LocalBoxFuture, abortable};
@@ -59,7 +59,7 @@ use crate::node::Role;
 pub(crate) use self::activities::ActivityWriter;
 
 /// Pause of frequent tasks, and the longest time until a task notices that the node stops.
-const SHORT_PAUSE: Duration = Duration::from_millis(250);
+const SHORT_PAUSE: Duration = clock::TICK;
 const SECOND: Duration = Duration::from_secs(1);
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -232,12 +232,13 @@ async fn heartbeat(shard: &Background) -> Result<(), Error> {
     shard.repeat("heartbeat", SECOND, step).await
 }
 
-/// Waits for `pause`. Returns true if the node stops meanwhile.
+/// Waits for `pause`, on the shared tick if possible. Returns true if the node stops meanwhile.
 async fn stops_during(mut pause: Duration, stop: &AtomicBool) -> bool {
+    pause = clock::align(pause);
+    let (begun, whole) = (clock::monotonic(), pause);
     loop {
-        let step = pause.min(SHORT_PAUSE);
-        uring::sleep(step).await;
-        pause -= step;
+        uring::sleep(pause.min(clock::align(SHORT_PAUSE))).await;
+        pause = whole.saturating_sub(clock::monotonic() - begun);
         let stops = stop.load(Ordering::Acquire);
         if stops || pause.is_zero() {
             return stops;

@@ -6,11 +6,13 @@ use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use filegrid_base::access_log::{self, Format};
 use filegrid_common::config_loader::mistyped_variables;
 use filegrid_common::log_format;
 use filegrid_store::kv::is_panic_of_damage;
+use rustix::event::{Timespec, poll};
 use rustix::process::{Gid, Resource, Rlimit, Uid, geteuid, getrlimit, setrlimit};
 use rustix::thread::{set_thread_gid, set_thread_uid};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM, SIGXFSZ};
@@ -85,6 +87,12 @@ impl Signals {
         };
         register().map_err(|error| format!("cannot handle signals: {error}"))?;
         Ok(Self { stop, reload })
+    }
+
+    /// Blocks the main thread for `timeout`, or until a signal arrives.
+    pub fn wait(timeout: Duration) {
+        // Linux prefers the main thread for a signal, and `poll`, unlike `sleep`, then returns with an error.
+        let _ = poll(&mut [], Some(&Timespec::try_from(timeout).unwrap_or_default()));
     }
 
     /// Returns true after SIGTERM or SIGINT.

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
-use std::thread::JoinHandle;
+use std::thread::{JoinHandle, Thread};
 use std::time::Duration;
 
 use tokio::runtime::Runtime;
@@ -32,22 +32,38 @@ pub fn spawn<T: Send + 'static>(
 /// # Errors
 ///
 /// If the system refuses another thread.
-#[allow(clippy::disallowed_methods, reason = "a plain thread, which may sleep")]
 pub fn spawn_periodic<T: Send + Sync + 'static>(
     name: &str,
     owner: &Arc<T>,
     interval: Duration,
     mut step: impl FnMut(&T) + Send + 'static,
 ) -> io::Result<()> {
+    let paced = move |owner: &T| {
+        step(owner);
+        interval
+    };
+    spawn_paced(name, owner, paced).map(drop)
+}
+
+/// Works like [`spawn_periodic`], but `step` returns the next pause, which [`Thread::unpark`] ends.
+///
+/// # Errors
+///
+/// If the system refuses another thread.
+pub fn spawn_paced<T: Send + Sync + 'static>(
+    name: &str,
+    owner: &Arc<T>,
+    mut step: impl FnMut(&T) -> Duration + Send + 'static,
+) -> io::Result<Thread> {
     let weak = Arc::downgrade(owner);
     let repeat = move || {
         while let Some(owner) = weak.upgrade() {
-            step(&owner);
+            let pause = step(&owner);
             drop(owner);
-            std::thread::sleep(interval);
+            std::thread::park_timeout(pause);
         }
     };
-    spawn(name, repeat).map(drop)
+    Ok(spawn(name, repeat)?.thread().clone())
 }
 
 /// Creates a runtime with sockets and timers, whose tasks run on the thread that calls `block_on`.

@@ -38,6 +38,17 @@ pub struct Retention {
     pub keep_bytes: u64,
 }
 
+impl Timing {
+    /// Timing of a member without a listener, which elects itself at its start and sends no heartbeats.
+    ///
+    /// The timer of openraft wakes the thread at the pace of heartbeats even while it is disabled.
+    pub(crate) const ALONE: Self = Self {
+        heartbeat_ms: 2000,
+        election_min_ms: 2100,
+        election_max_ms: 2200,
+    };
+}
+
 impl Default for Timing {
     fn default() -> Self {
         Self {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use filegrid_base::clock;
 use filegrid_common::registry::{Registry, RegistryCommand};
 
 use super::MetadataClient;
@@ -45,7 +46,7 @@ impl Session {
         let mut reported = String::new();
         loop {
             if announcement.is_known(&us.registry.current(), us.registry.host()) {
-                tokio::time::sleep(Duration::from_millis(ANNOUNCE_CHECK_INTERVAL_MS)).await;
+                tokio::time::sleep(clock::align(Duration::from_millis(ANNOUNCE_CHECK_INTERVAL_MS))).await;
                 continue;
             }
             let Announcement { relay, public_url } = announcement.clone();

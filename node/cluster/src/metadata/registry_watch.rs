@@ -16,7 +16,7 @@ use filegrid_meta::limits::TAKE_OVER_MAX_BYTES;
 use filegrid_meta::node_api::{REGISTRY, RegistryFollower, RegistryItem, RegistryUpdate, write_position};
 use filegrid_meta::raft::Client;
 use filegrid_tree::AssociationId;
-use tokio::time::{MissedTickBehavior, interval, timeout};
+use tokio::time::{sleep, timeout};
 
 use super::backend::{MetadataBackend, unreadable};
 use super::session::{Session, unexpected};
@@ -49,21 +49,19 @@ impl Session {
             if self.known_revision() != before {
                 backoff.reset();
             }
-            tokio::time::sleep(backoff.next_delay()).await;
+            sleep(backoff.next_delay()).await;
         }
     }
 
     async fn follow_here(&self, store: &MetadataStore) -> Result<Infallible, String> {
         let mut position = store.registry_position();
-        let mut sign = interval(Duration::from_millis(REGISTRY_SIGN_MS));
-        sign.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             position.mark_unchanged();
             self.copy_registry(store).await?;
             tokio::select! {
                 biased;
                 changed = position.changed() => changed.map_err(|error| error.to_string())?,
-                _ = sign.tick() => {}
+                () = sleep(clock::align(Duration::from_millis(REGISTRY_SIGN_MS))) => {}
             }
         }
     }
@@ -209,16 +207,14 @@ impl Session {
         let known = timeout(patience, self.wait_known(revision)).await;
         known.map_err(|_| unavailable("the change is committed, but this node has not received it yet"))?;
         let registry = &self.context().registry;
-        registry.wait_for_process(revision, tokio::time::sleep).await;
+        registry.wait_for_process(revision, sleep).await;
         Ok(outcome)
     }
 
     /// Proposes the changes that the command line has requested. Never returns.
     pub(super) async fn run_inbox(self: Arc<Self>) {
-        let mut look = interval(Duration::from_millis(REGISTRY_INBOX_INTERVAL_MS));
         let _ = self.entered().await;
         loop {
-            look.tick().await;
             for change in waiting_changes(&self.context().data) {
                 let done = match change.command.clone() {
                     Ok(command) => {
@@ -236,6 +232,7 @@ impl Session {
                 }
                 change.finish();
             }
+            sleep(clock::align(Duration::from_millis(REGISTRY_INBOX_INTERVAL_MS))).await;
         }
     }
 }

@@ -22,10 +22,12 @@ use crate::limits::{
     INODES_RESERVE_PART,
 };
 
-/// Interval of checks of the free space. A fast disk writes about 50 MB in it.
-const LOOK_INTERVAL: Duration = Duration::from_millis(50);
-/// Number of these checks after which the size of the tree is measured: once a second.
-const MEASURE_EVERY: u64 = 20;
+/// Interval of checks of the free space on a nearly full disk. A fast disk writes about 50 MB in it.
+const LOOK_INTERVAL_MIN: Duration = Duration::from_millis(50);
+/// The same on a disk with much room, and the interval at which the size of the tree is measured.
+const LOOK_INTERVAL_MAX: Duration = Duration::from_secs(1);
+/// Highest expected rate at which a disk fills: 8 GB/s.
+const FILL_BYTES_PER_MS: u64 = 8_000_000;
 
 /// Subvolume of `DATA` that has the ballast on btrfs.
 const SUBVOLUME: &str = "reserve";
@@ -86,14 +88,17 @@ impl Ballast {
     ///
     /// If no thread can be started.
     pub fn watch(self: &Arc<Self>) -> io::Result<()> {
-        let mut looks = 0_u64;
-        threads::spawn_periodic("ballast", self, LOOK_INTERVAL, move |ballast| {
-            ballast.adjust();
-            looks += 1;
-            if looks.is_multiple_of(MEASURE_EVERY) {
+        let mut unmeasured = Duration::ZERO;
+        let step = move |ballast: &Self| {
+            let pause = look_interval(ballast.adjust());
+            if unmeasured >= LOOK_INTERVAL_MAX {
+                unmeasured = Duration::ZERO;
                 ballast.grow();
             }
-        })
+            unmeasured += pause;
+            pause
+        };
+        threads::spawn_paced("ballast", self, step).map(drop)
     }
 
     /// Returns the free bytes that are kept for the ballast.
@@ -101,16 +106,18 @@ impl Ballast {
         self.missing_bytes.load(Ordering::Acquire)
     }
 
-    fn adjust(&self) {
+    /// Releases or reserves the ballast. Returns the bytes that can be written before a release is due.
+    fn adjust(&self) -> u64 {
         let Ok(DiskSpace { free_bytes, .. }) = space(&self.data) else {
-            return;
+            return 0;
         };
         let bytes = self.bytes.load(Ordering::Relaxed);
         match next(free_bytes, self.missing_bytes() == 0, bytes) {
             Some(Step::Release) => self.release(bytes, free_bytes),
             Some(Step::Reserve) => self.reserve(bytes),
-            None => {}
+            None => return free_bytes.saturating_sub(bytes),
         }
+        0
     }
 
     /// Enlarges the ballast if the tree has grown and the disk has room.
@@ -165,6 +172,11 @@ impl Ballast {
     fn path(&self) -> PathBuf {
         self.directory.join("ballast")
     }
+}
+
+/// Returns the time until the next check, in which even a fast disk cannot write `room_bytes`.
+fn look_interval(room_bytes: u64) -> Duration {
+    Duration::from_millis(room_bytes / FILL_BYTES_PER_MS).clamp(LOOK_INTERVAL_MIN, LOOK_INTERVAL_MAX)
 }
 
 /// Returns the length of the ballast for a tree that occupies `tree_bytes`.
@@ -236,6 +248,12 @@ mod tests {
         }
         assert_eq!(steps, [(99, Step::Release), (226, Step::Reserve)]);
         assert_eq!(next(0, true, 0), None);
+    }
+
+    #[test]
+    fn a_fuller_disk_is_checked_more_often() {
+        let intervals = [0, 2_000_000_000, u64::MAX].map(|room| look_interval(room).as_millis());
+        assert_eq!(intervals, [50, 250, 1000]);
     }
 
     #[test]
