@@ -172,6 +172,10 @@ async fn live(
         committer.remove_dead_blobs().await;
         ends.push((*log, committer.close().await.map_err(|error| error.to_string())?));
     }
+    if context.cluster.is_embedded() {
+        // The member's record of files would otherwise lack the last changes while the node is stopped.
+        futures::future::join_all(committers.iter().map(|(log, _)| context.cluster.catch_up(*log))).await;
+    }
     services.drain_probes().await;
     background.abort().await;
     Ok(ends)

@@ -208,7 +208,7 @@ fn run_expiry(server: &mut Server) {
     server.stop_and_restart();
     for _ in 0..9 {
         let count = blobs(server.data()).len();
-        server.put("/garbage", &[0; 200_000]);
+        server.put("/garbage", &[0; 600_000]);
         server.put("/garbage", b"");
         poll(|| blobs(server.data()).len() <= count);
     }

@@ -136,7 +136,7 @@ fn what_is_kept_is_cut_continued_or_dropped() {
 fn what_is_kept_ends_when_there_is_a_file() {
     let server = server();
     let mut ftp = login(&server);
-    let bytes = random_bytes(300_000, 3);
+    let bytes = random_bytes(600_000, 3);
     ftp.expect("MKD d", 257);
     let ends: [&dyn Fn(&mut Ftp); 5] = [
         &|_| {
@@ -225,7 +225,7 @@ fn what_is_kept_outlives_a_restart_and_ends_in_time_and_with_its_account() {
 fn nothing_is_kept_where_the_operator_says_so_nor_of_unique_names() {
     let none = server_with(&[("keep_partial_s", "0")]);
     let mut ftp = login(&none);
-    broken(&mut ftp, "STOR f", &random_bytes(300_000, 5));
+    broken(&mut ftp, "STOR f", &random_bytes(600_000, 5));
     ftp.expect("SIZE f", 550);
     poll(|| blobs(none.data()).is_empty());
     let server = server();
@@ -236,7 +236,7 @@ fn nothing_is_kept_where_the_operator_says_so_nor_of_unique_names() {
     let Wire::Secure(mut stream) = ftp.wire(stream) else {
         panic!("not secure")
     };
-    stream.write_all(&random_bytes(300_000, 5)).unwrap();
+    stream.write_all(&random_bytes(600_000, 5)).unwrap();
     stream.sock.shutdown(std::net::Shutdown::Both).unwrap();
     ftp.expect_reply(426);
     ftp.expect(&format!("SIZE {name}"), 550);

@@ -119,7 +119,7 @@ fn repeated_unconfirmed_uploads_leave_the_old_file_and_raise_an_alarm() {
 #[ignore = "slow"]
 fn an_unconfirmed_upload_is_resumed_whatever_happens_to_its_entry() {
     let server = server();
-    for part in [2000, 300_000] {
+    for part in [2000, 300_000, 600_000] {
         let bytes = random_bytes(3 * part, 2);
         hang_up(&server, Ftp::login(&server), "STOR f", &bytes[..part]);
         server.empty_bin();

@@ -69,13 +69,13 @@ fn a_primary_that_stores_no_large_file_gives_way() {
         .map(|shard| shard.path().join("blobs"))
         .filter(|blobs| blobs.exists());
     assert_success(&run(Command::new("chattr").args(["-R", "+i"]).args(blobs)));
-    put_large(&site, 2, &token, "large", 300_000);
+    put_large(&site, 2, &token, "large", 600_000);
     assert!(
         site.machines[0]
             .log(Program::Node)
             .contains("its operations keep failing")
     );
-    assert!(site.request(1, &token, "/dav/large", &[]) == random_bytes(300_000, 1));
+    assert!(site.request(1, &token, "/dav/large", &[]) == random_bytes(600_000, 1));
 }
 
 #[test]

@@ -338,7 +338,7 @@ fn replaced_files_are_kept_if_the_operator_wants_it() {
 #[ignore = "slow"]
 fn without_days_there_is_no_bin() {
     let server = Server::start();
-    server.put("/f", &random_bytes(300_000, 1));
+    server.put("/f", &random_bytes(600_000, 1));
     delete(&server, &["/f"]);
     assert_eq!(
         (bin(&server, &server.token).len(), blobs(server.data()).len()),
@@ -373,7 +373,7 @@ fn uploads_get_the_room_of_the_oldest_entries() {
 #[ignore = "slow"]
 fn a_full_disk_empties_the_bin() {
     let mut server = Server::start();
-    server.put("/f", &random_bytes(300_000, 1));
+    server.put("/f", &random_bytes(600_000, 1));
     delete(&server, &["/f"]);
     // The bins give way from 1.125 times the mark on. Other tests may change the free space by some per cent.
     let mark_mib = server.metric("filegrid_disk_free_bytes") * 0.94 / 1_048_576.0;

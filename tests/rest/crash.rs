@@ -22,6 +22,8 @@ type Files = BTreeMap<String, u64>;
 
 fn content(seed: u64) -> Vec<u8> {
     let size = if seed.is_multiple_of(16) {
+        600_000
+    } else if seed % 16 == 8 {
         200_000
     } else {
         3000 + seed % 5000

@@ -33,7 +33,7 @@ fn flip_bit(path: &Path, tenths: usize) {
 fn server() -> Server {
     let server = Server::start_with(&[("log_segment_mib", "8")]);
     server.put("/small", b"small");
-    server.put("/large", &random_bytes(300_000, 1));
+    server.put("/large", &random_bytes(600_000, 1));
     let copy = server.data().join("tree.copy");
     // Overwritten files produce garbage, which makes a copy of the tree worthwhile.
     poll(|| {
@@ -48,7 +48,7 @@ fn server() -> Server {
 
 fn has_all(server: &Server) {
     assert_eq!(server.get("/small").text(), "small");
-    assert!(server.get("/large").body == random_bytes(300_000, 1));
+    assert!(server.get("/large").body == random_bytes(600_000, 1));
     assert_eq!(server.get("/last").text(), "last");
     assert!(server.get("/garbage3").body == random_bytes(100_000, 39));
 }
@@ -231,7 +231,7 @@ fn a_missing_segment_is_named_and_can_be_put_back() {
 #[ignore = "slow"]
 fn files_of_other_programs_do_not_stop_the_removal_of_orphans() {
     let mut server = Server::start();
-    server.put("/large", &random_bytes(300_000, 1));
+    server.put("/large", &random_bytes(600_000, 1));
     server.stop_in_order();
     let blob = blobs(server.data()).remove(0);
     let orphan = blob.with_file_name("1".repeat(32));
@@ -246,7 +246,7 @@ fn files_of_other_programs_do_not_stop_the_removal_of_orphans() {
     }
     server.start_again();
     poll(|| !orphan.exists());
-    assert!(server.get("/large").body == random_bytes(300_000, 1));
+    assert!(server.get("/large").body == random_bytes(600_000, 1));
 }
 
 #[test]

@@ -45,7 +45,7 @@ fn a_deleted_association_leaves_no_events_and_uploads() {
 #[ignore = "slow"]
 fn a_deleted_association_leaves_no_bin() {
     let server = Server::start();
-    server.put("/in/large", &random_bytes(300_000, 1));
+    server.put("/in/large", &random_bytes(600_000, 1));
     server.call("/api/delete", json!({"Filelist": ["/in"]}));
     let association = format!("/{}", server.association());
     good(&admin(&server, "PATCH", &association, &json!({"enabled": false})));

@@ -207,9 +207,9 @@ fn deny_io_uring() -> std::io::Result<()> {
 
 /// Sends part of an upload. Returns the connection and the remaining bytes.
 fn half_upload(server: &Server) -> (filegrid_harness::Connection, Vec<u8>) {
-    let body = form(&[("f", "half", &random_bytes(600_000, 9))], None);
+    let body = form(&[("f", "half", &random_bytes(900_000, 9))], None);
     let mut bytes = request(&server.token, "POST", "/api/upload", &[MULTIPART], &body);
-    let rest = bytes.split_off(400_000);
+    let rest = bytes.split_off(700_000);
     let mut connection = server.connect();
     connection.send(&bytes);
     // Wait until the server has created the blob file.

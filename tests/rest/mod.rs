@@ -42,6 +42,7 @@ mod operators;
 mod options;
 mod overviews;
 mod paths;
+mod pictures;
 mod proxies;
 mod released;
 mod routes;

@@ -254,7 +254,7 @@ fn a_request_that_begins_while_the_node_stops_is_answered_with_503() {
 fn a_full_disk_is_507_and_can_be_cured() {
     let mut server = Server::start();
     server.put("/d/small", b"1");
-    server.put("/d/large", &random_bytes(300_000, 1));
+    server.put("/d/large", &random_bytes(600_000, 1));
     // Simulates a full disk with a very high low-water mark.
     server.set("low_water_mib", "1000000000");
     server.expect_log("refusing uploads");
@@ -262,7 +262,7 @@ fn a_full_disk_is_507_and_can_be_cured() {
     // The server must check the free space before its first request.
     server.upload(&[("f", "early", b"1")], None).is_problem(507);
     server
-        .upload(&[("f", "new", &random_bytes(300_000, 2))], None)
+        .upload(&[("f", "new", &random_bytes(600_000, 2))], None)
         .is_problem(507);
     server
         .json(&server.token, "/api/mkdir", &json!({"Params": "/new"}))
@@ -280,7 +280,7 @@ fn a_full_disk_is_507_and_can_be_cured() {
 #[test]
 fn damage_is_500_and_says_nothing_of_the_inside() {
     let mut server = Server::start();
-    server.put("/large", &random_bytes(300_000, 1));
+    server.put("/large", &random_bytes(600_000, 1));
     let data = server.data().to_owned();
     let blobs = blobs(&data);
     let [blob] = blobs.as_slice() else {

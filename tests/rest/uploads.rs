@@ -52,7 +52,7 @@ fn meta_may_stand_anywhere_and_maps_all_parts_of_a_field() {
     // Of two files for the same path the last one wins, even if their fields differ.
     let meta = json!({"files": [{"field": "a", "path": "/t"}, {"field": "b", "path": "/t/"}]});
     let same = |field: &str, text: &[u8]| part(&format!("name={field}; filename=n"), text);
-    let large = random_bytes(200_000, 1);
+    let large = random_bytes(600_000, 1);
     let parts = [
         same("b", &large),
         same("a", b"second"),
@@ -95,7 +95,7 @@ fn a_form_that_does_not_fit_its_meta_stores_nothing() {
     let server = Server::start();
     server.put("/file", b"1");
     server.put("/directory/f", b"1");
-    let large = part("name=a; filename=large", &random_bytes(200_000, 1));
+    let large = part("name=a; filename=large", &random_bytes(600_000, 1));
     let meta = |text: &str| part("name=meta", text.as_bytes());
     let to_root = r#"{"files":[{"field":"a","path":"/"}]}"#;
     for (parts, status, named) in [
@@ -191,7 +191,7 @@ fn an_upload_that_breaks_off_at_any_byte_leaves_nothing() {
     );
     let body = [
         part("name=a; filename=small", b"small"),
-        part("name=b; filename=large", &random_bytes(300_000, 1)),
+        part("name=b; filename=large", &random_bytes(600_000, 1)),
         meta,
         b"--b0--\r\n".to_vec(),
     ]
@@ -286,7 +286,7 @@ fn an_upload_that_the_disk_has_no_room_for_is_refused_before_it_comes() {
             server.token, MULTIPART.0, MULTIPART.1
         )
     };
-    let begun = [part("name=f; filename=n", &random_bytes(300_000, 1))].concat();
+    let begun = [part("name=f; filename=n", &random_bytes(600_000, 1))].concat();
     for fields in [
         "Content-Length: 1125899906842624\r\nExpect: 100-continue\r\n",
         "Content-Length: 18446744073709551615\r\n",
@@ -374,10 +374,10 @@ fn a_disk_that_fails_fails_that_upload_alone() {
     };
     let mut server = Server::start_by(&[], limited);
     server.expect_log("request failed");
-    server.put("/kept", &random_bytes(200_000, 1));
+    server.put("/kept", &random_bytes(600_000, 1));
     let large = random_bytes(84 << 20, 2);
     let reply = server.upload(
-        &[("f", "first", &random_bytes(200_000, 3)), ("f", "second", &large)],
+        &[("f", "first", &random_bytes(600_000, 3)), ("f", "second", &large)],
         None,
     );
     reply.is_problem(500);

@@ -65,7 +65,7 @@ fn each_byte_has_an_owner() {
 #[ignore = "needs loop, mkfs.ext4, root"]
 fn replaced_files_return_their_inodes_and_a_lack_of_them_is_named() {
     let site = Site::start("mkfs.ext4", &["-N", "400"]);
-    let (server, bytes) = (&site.server, random_bytes(140_000, 1));
+    let (server, bytes) = (&site.server, random_bytes(600_000, 1));
     let upload = || server.upload(&[("f", "latest.jpg", &bytes)], None);
     let disk = || rustix::fs::statvfs(server.data()).unwrap();
     for _ in 0..500 {
@@ -176,7 +176,7 @@ fn a_node_whose_log_hangs_is_not_ready() {
 #[test]
 #[ignore = "needs fsfreeze, loop, mkfs.ext4, root"]
 fn a_large_upload_that_hangs_blocks_no_shard() {
-    assert_hang_is_reported(&random_bytes(200_000, 1));
+    assert_hang_is_reported(&random_bytes(600_000, 1));
 }
 
 fn assert_hang_is_reported(upload: &[u8]) {

@@ -84,7 +84,7 @@ fn unfinished_uploads_outlast_an_archive_and_the_bin() {
 #[ignore = "slow"]
 fn damage_is_not_archived_and_no_copy_or_bin_hides_it() {
     let mut site = Site::start();
-    site.server.put("/in/large", &random_bytes(300_000, 1));
+    site.server.put("/in/large", &random_bytes(600_000, 1));
     poll(|| entry(&site.server, "/in/large")["checksum"] != "");
     let copies = ["/copy", "/deleted"].map(|to| json!({"from": "/in/large", "to": to}));
     site.server.call("/api/copy", json!({"Copylist": copies}));

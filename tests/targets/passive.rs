@@ -114,7 +114,7 @@ fn a_passive_node_reads_archived_files_and_runs_no_jobs() {
     // four times a second. So that thread has run all its tasks of the first two seconds after nine collections.
     let node = start_passive(back_up(&mut node), &site.server, &settings);
     for _ in 0..9 {
-        node.put("/garbage", &[0; 200_000]);
+        node.put("/garbage", &[0; 600_000]);
         assert_eq!(blobs(node.data()).len(), 1);
         node.put("/garbage", b"");
         poll_eq!(blobs(node.data()).len(), 0);

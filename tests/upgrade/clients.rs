@@ -102,9 +102,13 @@ impl Clients {
     }
 }
 
-/// Returns the content of a file. The node stores every seventh as a blob file, the others in its log.
+/// Returns the content of a file. Of seven, one gets a blob file, and one is a picture in the log.
 fn content(name: &str) -> Vec<u8> {
     let number: usize = name.split('-').next().unwrap().parse().unwrap();
-    let lines = if number.is_multiple_of(7) { 30_000 } else { 100 };
+    let lines = match number % 7 {
+        0 => 100_000,
+        1 => 30_000,
+        _ => 100,
+    };
     format!("{name}\n").repeat(lines).into_bytes()
 }

@@ -26,6 +26,11 @@ pub const FIELD_NAME_MAX_BYTES: usize = 255;
 /// Longest `meta` field of an upload: a mapping of `PARTS_MAX_COUNT` parts fits.
 pub const META_MAX_BYTES: usize = 4 << 20;
 
+/// Length of a form up to which its first file may be a picture for the log.
+///
+/// A longer form is mostly one large file, whose beginning would wait in memory in vain.
+pub(crate) const FORM_PICTURES_MAX_BYTES: u64 = 16 << 20;
+
 /// Longest `Upload-Metadata`, part of the API contract.
 pub const UPLOAD_METADATA_MAX_BYTES: usize = 8 << 10;
 /// Time that a request for a tus upload waits for the home node, or for an older request to end.

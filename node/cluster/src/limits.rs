@@ -15,11 +15,14 @@ use filegrid_common::backoff::Backoff;
 pub(crate) const SHIP_MAX_COUNT: usize = 4096;
 /// Maximum size of one batch to the metadata cluster.
 pub(crate) const SHIP_MAX_BYTES: usize = 256 << 10;
-/// Interval between batches to the metadata cluster, unless a backlog remains.
+/// Shortest interval between batches to the metadata cluster, unless a backlog remains.
 ///
-/// Each batch costs a flush of the members' disks. An embedded member shares the disk with the logs, so that
-/// more flushes would delay uploads.
+/// Each batch costs a flush of the members' disks.
 pub(crate) const SHIP_INTERVAL_MS: u64 = 25;
+/// Interval between batches to an embedded member, whose flushes delay the uploads on the same disk.
+///
+/// It stays below the lowest `unshipped_max_s`.
+pub(crate) const SHIP_EMBEDDED_INTERVAL: Duration = Duration::from_millis(500);
 /// Number of changes in a batch from which its log counts as busy.
 pub(crate) const SHIP_BUSY_COUNT: usize = 8;
 /// Interval between the batches of a busy log to external members.

@@ -314,7 +314,7 @@ impl ActiveUpload {
         }
         // The parts keep the blobs, and the committer checks that they still exist.
         let new = if extents.is_empty() {
-            StoredFile::small(self.files.store(), Vec::new())?
+            StoredFile::small(self.files.store(), bytes::Bytes::new()).await?
         } else {
             StoredFile::pinned(content_of_extents(extents), PinSet::default())
         };

@@ -83,7 +83,7 @@ impl UserFiles {
         }
         let (size, mut nothing) = (opened.row.size, NoData);
         let mut tail = Chained::new(&opened.content, size - tail_bytes..size, &mut nothing);
-        let ReceivedFile { mut stored, broken } = receive(&mut tail, self).await?;
+        let ReceivedFile { mut stored, broken } = receive(&mut tail, self, false).await?;
         broken.map_or(Ok(()), Err)?;
         stored.content = concat(content_of_extents(head), &stored.content);
         Ok(stored)

@@ -102,7 +102,7 @@ impl UserFiles {
             }
             hash.add(buffer.get(..read).unwrap_or_default());
             at += read as u64;
-            ahead.limit_to(&mut ahead_memory);
+            ahead.limit_to(&file.content, &mut ahead_memory);
             on_progress();
             self.pace().await?;
         }

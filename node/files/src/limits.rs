@@ -24,6 +24,8 @@ pub const UPLOAD_INLINE_BLOBS_MAX_BYTES: usize = 512 << 10;
 pub(crate) const REQUESTS_MAX_BYTES: usize = 256 << 20;
 /// Part of `REQUESTS_MAX_BYTES` that one association may use.
 pub(crate) const REQUESTS_ASSOCIATION_MAX_BYTES: usize = 64 << 20;
+/// Part of that memory which small files leave to requests that would be refused without it.
+pub(crate) const REQUESTS_RESERVED_BYTES: usize = 48 << 20;
 /// Memory of a request that is not charged: less than its connection costs.
 pub(crate) const REQUEST_FREE_BYTES: usize = 8 << 10;
 /// Memory for the buffers of transfers on a node. Beyond it transfers get the smallest buffer.

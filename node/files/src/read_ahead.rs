@@ -51,11 +51,12 @@ impl Ahead {
         Ok(copied)
     }
 
-    /// Drops the buffer unless it fits into the budget. For a file that stays open between requests.
-    pub fn limit_to(&mut self, memory: &mut BufferMemory) {
-        let bytes = self.0.as_ref().map_or(0, |(_, buffer)| buffer.capacity());
+    /// Drops the buffers of a file that stays open between requests, unless they fit into the budget.
+    pub fn limit_to(&mut self, content: &FileReader, memory: &mut BufferMemory) {
+        let bytes = self.0.as_ref().map_or(0, |(_, buffer)| buffer.capacity()) + content.held_bytes();
         if memory.fit(bytes) < bytes {
             self.0 = None;
+            content.release_held_bytes();
             memory.fit(0);
         }
     }

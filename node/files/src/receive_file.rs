@@ -4,13 +4,14 @@ use std::future::Future;
 use std::pin::pin;
 use std::time::Duration;
 
+use bytes::Bytes;
 use filegrid_auth::Scope;
 use filegrid_base::error::Error;
-use filegrid_base::limits::TRANSFER_BUFFER_MAX_BYTES;
+use filegrid_base::limits::{BLOCK_BYTES, TRANSFER_BUFFER_MAX_BYTES};
 use filegrid_base::metrics::{self, ClientProtocol};
 use filegrid_base::uring::{self, AlignedBuf};
 use filegrid_store::limits::INLINE_MAX_BYTES;
-use filegrid_store::{BlobWriter, InlineBlob, PinSet, Store, content_of};
+use filegrid_store::{BlobWriter, InlineBlob, PinSet, Store};
 use filegrid_tree::{Extent, FileContent};
 use futures::future::{Either, select};
 
@@ -72,8 +73,8 @@ impl StoredFile {
     }
 
     /// Creates a file with bytes that go to the log.
-    pub(super) fn small(store: &Store, bytes: Vec<u8>) -> Result<Self, Error> {
-        let (content, blob) = store.small_content(bytes)?;
+    pub(super) async fn small(store: &Store, bytes: Bytes) -> Result<Self, Error> {
+        let (content, blob) = store.hashed_content(bytes).await?;
         Ok(Self {
             content,
             inline_blobs: blob.into_iter().collect(),
@@ -105,7 +106,7 @@ impl UserFiles {
         length: u64,
     ) -> Result<ReceivedFile, Error> {
         self.require(Scope::FileCreate)?;
-        receive(&mut LimitedSource::new(source, room, length), self).await
+        receive(&mut LimitedSource::new(source, room, length), self, length == 0).await
     }
 }
 
@@ -114,29 +115,58 @@ impl UserFiles {
 /// Fills one buffer while the disk writes others. A slow disk so slows down the client instead of filling the
 /// memory.
 ///
+/// Only bytes that begin a file (`is_first`) may go to the log as a picture: one change can have many later parts.
+///
 /// # Errors
 ///
 /// Fails if the disk fails. An error of the source is in the result.
-pub(crate) async fn receive(source: &mut impl Source, files: &UserFiles) -> Result<ReceivedFile, Error> {
+pub(crate) async fn receive(
+    source: &mut impl Source,
+    files: &UserFiles,
+    is_first: bool,
+) -> Result<ReceivedFile, Error> {
     let (store, mut memory) = (files.store(), files.buffer_memory());
     let mut buffer = AlignedBuf::with_capacity(BUFFER_MIN_BYTES);
     let mut filled = fill(source, &mut buffer).await;
-    if matches!(filled, Filled::Full) && memory.fit(MIDDLE_BYTES) == MIDDLE_BYTES {
-        let mut larger = AlignedBuf::with_capacity(MIDDLE_BYTES);
-        larger.append(&buffer);
-        buffer = larger;
-        filled = fill(source, &mut buffer).await;
+    let logged_max_bytes = match filled {
+        Filled::Full if is_first => store.logged_max_bytes(files.association()),
+        Filled::Full | Filled::Ended | Filled::Broken(_) => INLINE_MAX_BYTES,
+    };
+    // One more block shows if the file ends at the limit.
+    for capacity in [MIDDLE_BYTES, logged_max_bytes + BLOCK_BYTES] {
+        if matches!(filled, Filled::Full) && capacity > buffer.capacity() && memory.fit(capacity) == capacity
+        {
+            let mut larger = AlignedBuf::with_capacity(capacity);
+            larger.append(&buffer);
+            buffer = larger;
+            filled = fill(source, &mut buffer).await;
+        }
     }
-    if !matches!(filled, Filled::Full) && buffer.len() <= INLINE_MAX_BYTES {
+    let is_logged = match filled {
+        Filled::Full => false,
+        Filled::Ended => buffer.len() <= logged_max_bytes,
+        Filled::Broken(_) => buffer.len() <= INLINE_MAX_BYTES,
+    };
+    if is_logged {
+        let bytes = if buffer.len() > INLINE_MAX_BYTES {
+            memory.share(buffer)
+        } else {
+            let copy = Bytes::copy_from_slice(&buffer);
+            drop(buffer);
+            copy
+        };
         return Ok(ReceivedFile {
-            stored: StoredFile::small(store, buffer.to_vec())?,
+            stored: StoredFile::small(store, bytes).await?,
             broken: filled.broken(),
         });
     }
     let mut writer = store.blob_writer(files.association()).await?;
+    if !is_first {
+        writer.forgo_checksum();
+    }
     let broken = large(source, &mut writer, (buffer, memory), filled).await?;
-    let (extent, pin) = writer.finish().await?;
-    let stored = StoredFile::pinned(content_of(extent, None), pin);
+    let (content, pin) = writer.finish_content().await?;
+    let stored = StoredFile::pinned(content, pin);
     Ok(ReceivedFile { stored, broken })
 }
 

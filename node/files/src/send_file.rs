@@ -4,6 +4,7 @@ use std::future::Future;
 use std::ops::Range;
 use std::os::fd::BorrowedFd;
 
+use bytes::Bytes;
 use filegrid_auth::client_limits::Direction;
 use filegrid_base::error::Error;
 use filegrid_base::limits::COLD_READ_BYTES;
@@ -12,6 +13,7 @@ use filegrid_base::uring::{self, AlignedBuf};
 use filegrid_store::limits::SEND_SLICE_BYTES;
 use filegrid_store::{BlobRange, FileChunk, FileReader};
 
+use crate::limits::BUFFER_MIN_BYTES;
 use crate::{BufferMemory, UserFiles};
 
 /// Receiver of file bytes, such as a connection.
@@ -52,10 +54,17 @@ pub(crate) async fn send(
     note_sent: impl Fn(Range<u64>),
 ) -> Result<(), Error> {
     let mut at = range.start;
-    let (mut buffer, mut memory) = (None, None);
+    let mut buffer = None;
+    let mut memory = DownloadMemory {
+        user,
+        accounts: None,
+        is_copied: !sink.takes_files(),
+    };
     while at < range.end {
         let mut slice_bytes = (range.end - at).min(SEND_SLICE_BYTES);
         if let Some(user) = user {
+            // The wait for bandwidth may be long, and the protocol may have read the first bytes.
+            memory.limit_held(content);
             slice_bytes = user.admit(Direction::Download, slice_bytes).await?;
         }
         if sink.takes_files()
@@ -68,7 +77,14 @@ pub(crate) async fn send(
             continue;
         }
         let chunk = content.read_chunk(at, slice_bytes).await?;
-        let chunk = chunk.ok_or_else(|| Error::Damaged("a file is shorter than its row says".to_owned()))?;
+        let mut chunk =
+            chunk.ok_or_else(|| Error::Damaged("a file is shorter than its row says".to_owned()))?;
+        if let FileChunk::Bytes(bytes) = &mut chunk {
+            buffer = None;
+            if let Some(piece_bytes) = memory.limit_held(content) {
+                *bytes = Bytes::copy_from_slice(bytes.get(..piece_bytes).unwrap_or(bytes));
+            }
+        }
         count(user, sink, chunk.length());
         match &chunk {
             FileChunk::Bytes(bytes) => {
@@ -83,11 +99,7 @@ pub(crate) async fn send(
                 _ => {
                     let held = buffer.as_ref().map_or(0, AlignedBuf::capacity);
                     let wanted = range.length().min(COLD_READ_BYTES).max(held);
-                    let piece_bytes = user.map_or(wanted, |user| {
-                        let memory =
-                            memory.get_or_insert_with(|| [user.buffer_memory(), user.buffer_memory()]);
-                        fit_piece(memory, sink, wanted)
-                    });
+                    let piece_bytes = memory.fit(wanted);
                     if piece_bytes < held {
                         buffer = None;
                     }
@@ -101,13 +113,37 @@ pub(crate) async fn send(
     Ok(())
 }
 
-/// Returns the size of a piece for which the budget has room, also for the sink's encrypted copy.
-fn fit_piece([read, copy]: &mut [BufferMemory; 2], sink: &impl Sink, wanted: usize) -> usize {
-    let bytes = read.fit(wanted);
-    if sink.takes_files() {
-        bytes
-    } else {
-        read.fit(copy.fit(bytes))
+/// Memory of a download, from the budget of its association.
+struct DownloadMemory<'a> {
+    /// `None` for the node itself, which has no budget.
+    user: Option<&'a UserFiles>,
+    /// Accounts of the bytes that were read, and of their copy. Small downloads need none.
+    accounts: Option<[BufferMemory; 2]>,
+    /// True if the sink holds an encrypted copy.
+    is_copied: bool,
+}
+
+impl DownloadMemory<'_> {
+    /// Returns the size of a piece for which the budget has room.
+    fn fit(&mut self, wanted: usize) -> usize {
+        let Some(user) = self.user else { return wanted };
+        let [read, copy] = self
+            .accounts
+            .get_or_insert_with(|| [user.buffer_memory(), user.buffer_memory()]);
+        let bytes = read.fit(wanted);
+        if self.is_copied {
+            read.fit(copy.fit(bytes))
+        } else {
+            bytes
+        }
+    }
+
+    /// Charges the inline blob that a reader holds. Without room, frees it and returns the size of a piece.
+    fn limit_held(&mut self, content: &FileReader) -> Option<usize> {
+        let held = Some(content.held_bytes()).filter(|held| *held > BUFFER_MIN_BYTES)?;
+        let piece_bytes = Some(self.fit(held)).filter(|bytes| *bytes < held)?;
+        content.release_held_bytes();
+        Some(piece_bytes)
     }
 }
 

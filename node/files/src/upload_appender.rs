@@ -266,11 +266,11 @@ impl<'a> UploadAppender<'a> {
             let moved = self.logged_bytes() + self.buffer.len() as u64;
             let is_small = moved <= INLINE_MAX_BYTES as u64;
             if (moved == 0 && self.kept > 0) || (!is_complete && is_small && logged < LOGGED_MAX_COUNT) {
-                return self.append_to_log(self.extents(), self.buffer.to_vec());
+                return self.append_to_log(self.extents(), self.buffer.to_vec()).await;
             }
             if is_small && (!is_complete || self.kept == 0) {
                 let bytes = self.read_logged().await?;
-                return self.append_to_log(self.kept_extents(), bytes);
+                return self.append_to_log(self.kept_extents(), bytes).await;
             }
         }
         self.write_blocks(BUFFER_MIN_BYTES).await?;
@@ -288,7 +288,7 @@ impl<'a> UploadAppender<'a> {
         }
         let (extent, pin) = writer.finish().await?;
         let extents = join(self.kept_extents(), extent);
-        let logged = self.append_to_log(&extents, rest.to_vec())?;
+        let logged = self.append_to_log(&extents, rest.to_vec()).await?;
         Ok(StoredFile { pin, ..logged })
     }
 
@@ -308,8 +308,8 @@ impl<'a> UploadAppender<'a> {
     }
 
     /// Returns the content of some extents followed by bytes that go to the log.
-    fn append_to_log(&self, extents: &[Extent], bytes: Vec<u8>) -> Result<StoredFile, Error> {
-        let mut stored = StoredFile::small(self.store, bytes)?;
+    async fn append_to_log(&self, extents: &[Extent], bytes: Vec<u8>) -> Result<StoredFile, Error> {
+        let mut stored = StoredFile::small(self.store, bytes.into()).await?;
         if !extents.is_empty() {
             stored.content = content_of_extents([extents, &stored.content.extents].concat());
         }

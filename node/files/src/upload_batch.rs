@@ -1,12 +1,15 @@
 //! Files of one request that are stored, and published together.
 
-use filegrid_base::error::Error;
-use filegrid_store::{
-    BlobWriter, ChangeId, ChangeSource, InlineBlob, KeyUse, PinSet, StagedBlob, content_of,
-};
-use filegrid_tree::{Command, Condition, FileContent, FileDigests, NewFile};
+use std::collections::BTreeMap;
 
-use crate::limits::UPLOAD_INLINE_BLOBS_MAX_BYTES;
+use filegrid_base::error::Error;
+use filegrid_store::limits::INLINE_MAX_BYTES;
+use filegrid_store::{
+    BlobWriter, ChangeId, ChangeSource, InlineBlob, KeyUse, PendingSha256, PinSet, StagedBlob,
+};
+use filegrid_tree::{BlobId, Command, Condition, FileContent, FileDigests, NewFile};
+
+use crate::limits::{REQUESTS_RESERVED_BYTES, UPLOAD_INLINE_BLOBS_MAX_BYTES};
 use crate::{CommitError, Memory, ReceivedFile, Source, UploadRoom, UserFiles};
 
 /// Contents that a request has stored.
@@ -22,6 +25,9 @@ pub struct UploadBatch {
     inline_bytes: usize,
     /// Memory of `inline_blobs`.
     memory: Memory,
+    /// Small blobs that are being hashed, while the next ones arrive.
+    unhashed: Vec<(BlobId, PendingSha256)>,
+    sums: BTreeMap<BlobId, [u8; 32]>,
     /// Small blobs that are already in the log.
     staged: Vec<StagedBlob>,
     /// Pins that keep the large blobs.
@@ -45,6 +51,8 @@ impl UserFiles {
             inline_blobs: Vec::new(),
             inline_bytes: 0,
             memory: self.memory(),
+            unhashed: Vec::new(),
+            sums: BTreeMap::new(),
             staged: Vec::new(),
             pins: Vec::new(),
             conditions: Vec::new(),
@@ -79,7 +87,13 @@ impl UploadBatch {
         self.room.reserve(self.length)
     }
 
-    /// Adds a content that is small enough for the log.
+    /// Returns the length up to which a content is small enough for the log.
+    #[must_use]
+    pub fn logged_max_bytes(&self) -> usize {
+        self.files.store().logged_max_bytes(self.files.association())
+    }
+
+    /// Adds a content that is small enough for the log. It gets its SHA-256 when it is published.
     ///
     /// If the small contents need too much memory, they are written to the log now.
     ///
@@ -88,21 +102,40 @@ impl UploadBatch {
     /// If the log is full or fails.
     pub async fn add_small(&mut self, bytes: Vec<u8>) -> Result<FileContent, Error> {
         let (store, association) = (self.files.store(), self.files.association());
+        let length = bytes.len();
+        let (has_memory, bytes) = if length > INLINE_MAX_BYTES {
+            // The budget of requests would hold only a few pictures.
+            let mut memory = self.files.buffer_memory();
+            (memory.fit(length) == length, memory.share(bytes))
+        } else {
+            (
+                self.memory.charge_leaving(length, REQUESTS_RESERVED_BYTES),
+                bytes.into(),
+            )
+        };
         let (content, blob) = store.small_content(bytes)?;
         let Some(blob) = blob else {
             return Ok(content);
         };
-        self.inline_bytes += blob.bytes.len();
-        let has_memory = self.memory.charge(blob.bytes.len()).is_ok();
+        self.inline_bytes += length;
+        self.unhashed
+            .push((blob.id, store.begin_sha256(blob.bytes.clone())));
         self.inline_blobs.push(blob);
         if self.inline_bytes > UPLOAD_INLINE_BLOBS_MAX_BYTES || !has_memory {
             for blob in std::mem::take(&mut self.inline_blobs) {
                 self.staged.push(store.stage(association, blob).await?);
             }
+            self.wait_for_sums().await;
             self.inline_bytes = 0;
             self.memory.clear();
         }
         Ok(content)
+    }
+
+    async fn wait_for_sums(&mut self) {
+        for (blob, pending) in self.unhashed.drain(..) {
+            self.sums.extend(pending.await.map(|sha256| (blob, sha256)));
+        }
     }
 
     /// Starts the blob of a large content, for [`UploadBatch::add_large`].
@@ -120,9 +153,9 @@ impl UploadBatch {
     ///
     /// If the disk fails.
     pub async fn add_large(&mut self, writer: BlobWriter) -> Result<FileContent, Error> {
-        let (extent, pin) = writer.finish().await?;
+        let (content, pin) = writer.finish_content().await?;
         self.pins.push(pin);
-        Ok(content_of(extent, None))
+        Ok(content)
     }
 
     /// Publishes files with the contents of this batch. Their room is free when it returns.
@@ -130,7 +163,17 @@ impl UploadBatch {
     /// # Errors
     ///
     /// Those of [`UserFiles::change`].
-    pub async fn publish(self, files: Vec<NewFile>, make_parents: bool) -> Result<ChangeId, CommitError> {
+    pub async fn publish(
+        mut self,
+        mut files: Vec<NewFile>,
+        make_parents: bool,
+    ) -> Result<ChangeId, CommitError> {
+        self.wait_for_sums().await;
+        for NewFile { content, .. } in &mut files {
+            if let ([extent], None) = (content.extents.as_slice(), content.sha256) {
+                content.sha256 = self.sums.get(&extent.blob).copied();
+            }
+        }
         let command = Command::Publish { files, make_parents };
         let source = ChangeSource {
             conditions: self.conditions,

@@ -297,8 +297,8 @@ impl Disk for ReplicatedDisk {
     /// Keeps the directory while other replicas have it.
     ///
     /// A catch-up may be listing it, and no request of the protocol removes one.
-    fn remove_empty_dir(&self, path: &Path) -> bool {
-        !self.has_replicas() && self.local.remove_empty_dir(path)
+    fn remove_empty_dir<'a>(&'a self, path: &'a Path) -> Fut<'a, bool> {
+        Box::pin(async move { !self.has_replicas() && self.local.remove_empty_dir(path).await })
     }
 
     fn has_replicas(&self) -> bool {

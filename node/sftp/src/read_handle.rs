@@ -59,7 +59,7 @@ impl ReadHandle {
     /// Fills `out` from offset `at` and returns the number of bytes, which is lower only at the end.
     pub(super) async fn fill(&mut self, at: u64, out: &mut [u8]) -> Result<usize, Error> {
         let filled = self.opened.fill(&mut self.ahead, at, out).await?;
-        self.ahead.limit_to(&mut self.memory);
+        self.ahead.limit_to(&self.opened.content, &mut self.memory);
         self.read += filled as u64;
         metrics::mine().via(self.via).sent.add(filled as u64);
         Ok(filled)

@@ -44,6 +44,19 @@ impl Kernel {
         self.lanes
     }
 
+    /// Returns true if a group of contents keeps enough lanes busy to be faster than one after the other.
+    #[must_use]
+    pub fn is_faster_for(self, group: &[&[u8]]) -> bool {
+        #[cfg(target_arch = "x86_64")]
+        let has_instructions = is_x86_feature_detected!("sha");
+        #[cfg(not(target_arch = "x86_64"))]
+        let has_instructions = false;
+        // Number of contents that the CPU hashes alone in the time of one group.
+        let cost = if has_instructions { 9 } else { 4 };
+        let lengths = || group.iter().map(|content| content.len());
+        lengths().sum::<usize>() > cost * lengths().max().unwrap_or(0)
+    }
+
     /// Returns the SHA-256 of each content.
     #[must_use]
     pub fn hash(self, contents: &[&[u8]]) -> Vec<[u8; 32]> {

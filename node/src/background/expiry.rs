@@ -55,7 +55,7 @@ pub(super) async fn tidy_events(shard: &Background) -> Result<(), Error> {
                         history: limit(history.days, history.max_bytes),
                         consumers: limit(config.events_keep_days, u64::from(config.events_max_mib) << 20),
                     };
-                    let has_more = committer.tidy_events(association, &retention);
+                    let has_more = committer.tidy_events(association, &retention).await;
                     if !matches!(has_more, Ok(true)) {
                         associations.remove(&association);
                     }

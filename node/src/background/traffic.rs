@@ -2,9 +2,9 @@
 
 use std::collections::HashMap;
 
-use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{Party, Slice};
+use filegrid_base::{clock, uring};
 use filegrid_common::cluster_version::Level;
 use filegrid_files::events::TrafficCounter;
 
@@ -41,8 +41,11 @@ pub(super) async fn count(shard: &Background) -> Result<(), Error> {
                 still_waiting.extend((lag > 0).then_some((association, since)));
                 continue;
             }
-            while lag - counter.lag() < WRITE_MAX_COUNT && counter.step()? {
-                slice.renew(Party::Association(association)).await;
+            let mut has_more = true;
+            while has_more && lag - counter.lag() < WRITE_MAX_COUNT {
+                // A step decompresses a block.
+                (has_more, counter) =
+                    uring::compute(move || counter.step().map(|has_more| (has_more, counter))).await?;
             }
             let stored = counter.store().await;
             result = result.and(stored.inspect(|()| tracing::debug!(%association, "stored hourly sums")));

@@ -288,6 +288,7 @@ fn open_store(
         remote: Arc::default(),
         damaged: Arc::default(),
         early_checksums: Arc::default(),
+        crowded_logs: Arc::default(),
         returnable: Arc::default(),
     })
 }

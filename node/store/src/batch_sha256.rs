@@ -1,14 +1,18 @@
 //! SHA-256 of many small contents at once, each in a lane of the CPU's vector instructions.
 
-use std::sync::LazyLock;
+use std::collections::VecDeque;
+use std::sync::{Arc, LazyLock};
 
+use bytes::Bytes;
 use filegrid_base::uring;
 use filegrid_sha256::Kernel;
+use futures::channel::oneshot;
+use parking_lot::Mutex;
 
-use crate::limits::CHECKSUM_LANES_BUSY_MIN_PERCENT;
-use crate::sha256_of;
+use crate::limits::{CHECKSUM_BATCH_MAX_COUNT, CHECKSUM_ON_SHARD_MAX_BYTES};
+use crate::{Store, sha256_of};
 
-/// Kernel of this CPU, if it has one that works. A group of contents takes it at most some 600 µs.
+/// Kernel of this CPU, if it has one that works.
 static KERNEL: LazyLock<Option<Kernel>> = LazyLock::new(|| {
     let kernel = Kernel::detect()?;
     let works = passes_self_test(|contents| kernel.hash(contents), kernel.lanes());
@@ -20,54 +24,81 @@ static KERNEL: LazyLock<Option<Kernel>> = LazyLock::new(|| {
     works.then_some(kernel)
 });
 
-/// Small contents that wait to be hashed together, each with what its owner needs to use the result.
-pub(crate) struct Sha256Batch<T, B> {
-    contents: Vec<(T, B)>,
-    bytes: usize,
-}
+/// Receives the SHA-256 of a content, unless its shard stops.
+pub type PendingSha256 = oneshot::Receiver<[u8; 32]>;
 
-impl<T, B> Default for Sha256Batch<T, B> {
-    fn default() -> Self {
-        Self {
-            contents: Vec::new(),
-            bytes: 0,
-        }
+/// A content, and the sender for its SHA-256.
+pub(crate) type Unhashed = (Bytes, oneshot::Sender<[u8; 32]>);
+
+/// Contents that wait for a computing thread. The busier the threads are, the more lanes they can fill.
+#[derive(Default)]
+pub(crate) struct Sha256Queue(Mutex<VecDeque<Unhashed>>);
+
+impl Sha256Queue {
+    /// Hashes a batch of the oldest contents.
+    pub(crate) fn hash_next(&self) {
+        let mut waiting = self.0.lock();
+        let count = waiting.len().min(CHECKSUM_BATCH_MAX_COUNT);
+        let batch = waiting.drain(..count).collect();
+        drop(waiting);
+        hash_batch(batch);
     }
 }
 
-impl<T, B: AsRef<[u8]>> Sha256Batch<T, B> {
-    pub(crate) fn push(&mut self, owner: T, content: B) {
-        self.bytes += content.as_ref().len();
-        self.contents.push((owner, content));
+impl Store {
+    /// Begins to hash a small content, together with the others that this shard receives at the same time.
+    pub fn begin_sha256(&self, bytes: Bytes) -> PendingSha256 {
+        let (reply, pending) = oneshot::channel();
+        self.0.unhashed.borrow_mut().push((bytes, reply));
+        if !uring::computes_on_threads() {
+            hash_batch(self.0.unhashed.take());
+        } else if self.0.unhashed.borrow().len() == 1 {
+            // The task runs after those that are ready now, so no timer delays a lone upload.
+            let store = self.clone();
+            uring::spawn(async move { store.hash_gathered() });
+        }
+        pending
     }
 
-    /// Returns the length of all contents together.
-    pub(crate) fn bytes(&self) -> usize {
-        self.bytes
-    }
-
-    /// Returns the SHA-256 of each content, in any order, or of fewer if `has_time` turns false.
-    ///
-    /// Other tasks run in between.
-    pub(crate) async fn hash_while(mut self, has_time: fn() -> bool) -> Vec<(T, [u8; 32])> {
-        // All lanes take as long as the longest content.
-        self.contents.sort_by_key(|(_, content)| content.as_ref().len());
-        let (owners, contents): (Vec<_>, Vec<_>) = self.contents.into_iter().unzip();
-        let contents: Vec<_> = contents.iter().map(AsRef::as_ref).collect();
-        let lanes = KERNEL.map_or(1, Kernel::lanes);
-        let mut sums = Vec::with_capacity(contents.len());
-        while let Some(rest @ [next, ..]) = contents.get(sums.len()..) {
-            uring::yield_now().await;
-            if !has_time() {
-                break;
-            }
-            let group = rest.get(..lanes).unwrap_or(rest);
-            match KERNEL.filter(|_| fills(group, lanes)) {
-                Some(kernel) => sums.extend(kernel.hash(group)),
-                None => sums.push(sha256_of(next)),
+    fn hash_gathered(&self) {
+        let gathered = self.0.unhashed.take();
+        static TUNE: LazyLock<usize> = LazyLock::new(|| {
+            std::env::var("TUNE_COUNT")
+                .ok()
+                .and_then(|n| n.parse().ok())
+                .unwrap_or(CHECKSUM_BATCH_MAX_COUNT)
+        });
+        let are_few = gathered.len() <= *TUNE;
+        let is_cheap = |(bytes, _): &Unhashed| are_few && bytes.len() <= CHECKSUM_ON_SHARD_MAX_BYTES;
+        let (cheap, costly): (Vec<_>, Vec<_>) = gathered.into_iter().partition(is_cheap);
+        if !costly.is_empty() {
+            let (all, count) = (&self.0.shared.early_checksums, costly.len());
+            all.small.0.lock().extend(costly);
+            for _ in 0..count.div_ceil(CHECKSUM_BATCH_MAX_COUNT) {
+                let all = Arc::clone(all);
+                uring::spawn_computation(move || all.small.hash_next());
             }
         }
-        owners.into_iter().zip(sums).collect()
+        hash_batch(cheap);
+    }
+}
+
+/// Sends each content its SHA-256, the shortest first.
+fn hash_batch(mut batch: Vec<Unhashed>) {
+    // All lanes take as long as the longest content.
+    batch.sort_by_key(|(bytes, _)| bytes.len());
+    let lanes = KERNEL.map_or(1, Kernel::lanes);
+    while let Some((first, _)) = batch.first() {
+        let group: Vec<&[u8]> = batch.iter().take(lanes).map(|(bytes, _)| &**bytes).collect();
+        let sums = match KERNEL.filter(|kernel| kernel.is_faster_for(&group)) {
+            Some(kernel) => kernel.hash(&group),
+            None => vec![sha256_of(first)],
+        };
+        for ((bytes, reply), sum) in batch.drain(..sums.len()).zip(sums) {
+            // The upload then has the last reference, and frees the memory on its own thread.
+            drop(bytes);
+            let _ = reply.send(sum);
+        }
     }
 }
 
@@ -85,13 +116,6 @@ fn passes_self_test(hash: impl Fn(&[&[u8]]) -> Vec<[u8; 32]>, lanes: usize) -> b
         && hash(&contents)
             .into_iter()
             .eq(contents.into_iter().map(sha256_of))
-}
-
-/// Returns true if the contents keep enough lanes busy to be faster than one after the other.
-fn fills(contents: &[&[u8]], lanes: usize) -> bool {
-    let lengths = || contents.iter().map(|content| content.len());
-    let capacity = lengths().max().unwrap_or(0) * lanes;
-    contents.len() > 1 && lengths().sum::<usize>() * 100 >= capacity * CHECKSUM_LANES_BUSY_MIN_PERCENT
 }
 
 #[cfg(test)]
@@ -118,15 +142,18 @@ mod tests {
         for count in 0..70 {
             // Similar lengths share the lanes, and these cross the ends of blocks.
             let shortest = random.gen_range(0..1000) * (count % 3);
-            let mut batch = Sha256Batch::default();
+            let (mut batch, mut sums) = (Vec::new(), Vec::new());
             for _ in 0..count {
                 let mut content = vec![0; shortest + random.gen_range(0..200)];
                 random.fill(content.as_mut_slice());
-                batch.push(sha256_of(&content), content);
+                let (reply, pending) = oneshot::channel();
+                sums.push((sha256_of(&content), pending));
+                batch.push((content.into(), reply));
             }
-            let sums = futures::executor::block_on(batch.hash_while(|| true));
-            assert_eq!(sums.len(), count);
-            assert!(sums.iter().all(|(alone, together)| alone == together));
+            hash_batch(batch);
+            for (alone, mut together) in sums {
+                assert_eq!(together.try_recv(), Ok(Some(alone)));
+            }
         }
     }
 }

@@ -1,27 +1,30 @@
 //! Files of large blobs, written with direct I/O.
 
 use std::collections::VecDeque;
+use std::future::poll_fn;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 
 use filegrid_base::limits::BLOCK_BYTES;
 use filegrid_base::uring::AlignedBuf;
-use filegrid_tree::{BlobId, Extent};
+use filegrid_tree::{BlobId, Extent, FileContent};
+use futures::FutureExt as _;
 use futures::future::{LocalBoxFuture, MaybeDone, maybe_done, poll_immediate};
 
-use super::early_checksums::{EarlyChecksums, PartialSum};
+use super::early_checksums::{BlobHasher, EarlyChecksums, PartialSum};
 use super::pins::{AllPins, PinSet};
-use super::{ReturnableSpace, Shared, StoreError};
+use super::{ReturnableSpace, Shared, StoreError, content_of};
 use crate::blob_directories::DirectoryKey;
 use crate::disk::{Disk, DiskFile, OpenHow};
 use crate::limits::{BLOB_ALLOCATE_MAX_BYTES, BLOB_ALLOCATE_MIN_BYTES};
 
-/// Writes of a blob that may run while its next buffer is filled.
+/// Buffers of a blob that may be written or hashed while the next one is filled.
 ///
 /// With that one, an upload has four buffers.
-const WRITES_BEHIND_MAX_COUNT: usize = 3;
+const BUFFERS_BEHIND_MAX_COUNT: usize = 3;
 
 /// A write that has begun, with its buffer.
 type StartedWrite = MaybeDone<LocalBoxFuture<'static, (io::Result<()>, AlignedBuf)>>;
@@ -95,12 +98,8 @@ pub struct BlobWriter {
     /// Number of its log, until the name of the file is durable.
     unsynced_name: Option<u8>,
     sum: crc32fast::Hasher,
-    /// Checksums of the first bytes, as far as the shard had time for them.
-    early: Box<PartialSum>,
-    /// Number of bytes whose writes are known to have succeeded.
-    confirmed: u64,
-    /// True if a row may refer to a part of the bytes. Another writer could then replace the rest.
-    was_synced: bool,
+    /// Takes the buffers after their writes; `None` if the SHA-256 would be of no use.
+    hasher: Option<BlobHasher>,
     /// Writes that are not known to have succeeded, oldest first.
     writes: VecDeque<StartedWrite>,
     pin: PinSet,
@@ -126,6 +125,7 @@ impl BlobWriter {
         let file = opened.map_err(|error| StoreError::disk("create", &path, &error))?;
         Ok(Self {
             unsynced_name: Some(log),
+            hasher: Some(BlobHasher::new(&files.early_checksums, PartialSum::default())),
             ..Self::new(files, path, file, blob, pin)
         })
     }
@@ -140,9 +140,12 @@ impl BlobWriter {
     pub(super) async fn resume(
         files: Rc<BlobFiles>,
         blobs: &Path,
-        (blob, end): (BlobId, u64),
+        last: &Extent,
         pin: PinSet,
     ) -> Result<Self, StoreError> {
+        let (blob, end) = (last.blob, last.offset + last.length);
+        // In any case: a state that reaches further describes bytes that are about to be replaced.
+        let sum = files.early_checksums.take(last);
         let path = blob_path(blobs, blob);
         let failed = |error: io::Error| StoreError::disk("continue", &path, &error);
         let file = files.disk.open(&path, OpenHow::WRITE).await.map_err(failed)?;
@@ -161,6 +164,7 @@ impl BlobWriter {
             start: end,
             end,
             allocated: end,
+            hasher: sum.map(|sum| BlobHasher::new(&files.early_checksums, sum)),
             ..Self::new(files, path, file, blob, pin)
         })
     }
@@ -177,17 +181,15 @@ impl BlobWriter {
             announced: 0,
             unsynced_name: None,
             sum: crc32fast::Hasher::new(),
-            early: Box::default(),
-            confirmed: 0,
-            was_synced: false,
+            hasher: None,
             writes: VecDeque::new(),
             pin,
         }
     }
 
     /// Saves the work for the SHA-256, which the bytes have already or get later.
-    pub(crate) fn forgo_checksum(&mut self) {
-        self.was_synced = true;
+    pub fn forgo_checksum(&mut self) {
+        self.hasher = None;
     }
 
     /// Announces the number of bytes that will follow, so that their space can be allocated at once.
@@ -230,60 +232,64 @@ impl BlobWriter {
         poll_immediate(&mut write).await;
         self.writes.push_back(write);
         self.end += bytes as u64;
-        self.wait_for_writes(WRITES_BEHIND_MAX_COUNT).await
+        self.wait_for_buffers(BUFFERS_BEHIND_MAX_COUNT).await
     }
 
-    /// Waits until all writes have ended, which frees their buffers.
+    /// Waits until all buffers are written and hashed, which frees them.
     ///
     /// # Errors
     ///
-    /// If one has failed.
+    /// If a write has failed.
     pub async fn settle(&mut self) -> Result<(), StoreError> {
-        self.wait_for_writes(0).await
+        self.wait_for_buffers(0).await
     }
 
-    /// Waits until at most `max_count` writes are left, and hashes the others if there is time.
-    async fn wait_for_writes(&mut self, max_count: usize) -> Result<(), StoreError> {
-        while self.writes.len() > max_count {
-            let has_all = self.has_hashed_all();
-            if let Some(buffer) = self.next_written().await?.filter(|_| has_all) {
-                self.early
-                    .update_while_free(&buffer, &self.files.early_checksums)
-                    .await;
+    /// Waits until at most `max_count` buffers are in use.
+    async fn wait_for_buffers(&mut self, max_count: usize) -> Result<(), StoreError> {
+        poll_fn(|context| {
+            let _ = self.poll_writes(context)?;
+            let unhashed = self.hasher.as_mut().map_or(0, |hasher| {
+                let _ = hasher.poll_idle(context);
+                hasher.buffers_count()
+            });
+            if self.writes.len() + unhashed <= max_count {
+                Poll::Ready(Ok(()))
+            } else {
+                Poll::Pending
             }
-        }
-        Ok(())
+        })
+        .await
     }
 
-    /// Returns true if the early checksums lack no written byte, and may be of use.
-    fn has_hashed_all(&self) -> bool {
-        self.early.length == self.confirmed && self.start == 0 && !self.was_synced
+    async fn wait_for_writes(&mut self) -> Result<(), StoreError> {
+        poll_fn(|context| self.poll_writes(context)).await
     }
 
-    /// Waits for the oldest write, and returns its bytes; `None` if there is none.
+    /// Passes the buffers of finished writes to the hasher, in their order. Is ready when no write is left.
     ///
-    /// One that has failed stays, so the blob can never be synced.
-    async fn next_written(&mut self) -> Result<Option<AlignedBuf>, StoreError> {
-        if let Some(oldest) = self.writes.front_mut() {
-            (&mut *oldest).await;
+    /// A write that has failed stays, so the blob can never be synced.
+    fn poll_writes(&mut self, context: &mut Context<'_>) -> Poll<Result<(), StoreError>> {
+        while let Some(oldest) = self.writes.front_mut() {
+            std::task::ready!(oldest.poll_unpin(context));
             if let MaybeDone::Done((Err(error), _)) = oldest {
-                return Err(StoreError::disk("write", &self.path, error));
+                return Poll::Ready(Err(StoreError::disk("write", &self.path, error)));
+            }
+            if let Some(MaybeDone::Done((_, buffer))) = self.writes.pop_front()
+                && let Some(hasher) = &mut self.hasher
+            {
+                hasher.add(buffer);
+            }
+            if self.writes.is_empty() {
+                self.pin.end_write(self.blob);
             }
         }
-        let Some(MaybeDone::Done((_, buffer))) = self.writes.pop_front() else {
-            return Ok(None);
-        };
-        if self.writes.is_empty() {
-            self.pin.end_write(self.blob);
-        }
-        self.confirmed += buffer.len() as u64;
-        Ok(Some(buffer))
+        Poll::Ready(Ok(()))
     }
 
     /// Allocates the `needed` bytes, or those that are `wanted` if they are more and the disk has room.
     async fn allocate(&mut self, needed: u64, wanted: u64) -> Result<(), StoreError> {
         // `fallocate` would wait for them, and delay the calls of other uploads meanwhile.
-        self.settle().await?;
+        self.wait_for_writes().await?;
         // The log and the tree need the rest, however long this upload is.
         let room = self.files.room(&self.path, needed).await;
         let room = room.map_err(|error| self.failed("get the free space for", &error))?;
@@ -309,14 +315,21 @@ impl BlobWriter {
     ///
     /// If the disk fails.
     pub async fn finish(mut self) -> Result<(Extent, PinSet), StoreError> {
-        if self.files.early_checksums.is_demanded() {
-            self.settle().await?;
-        }
-        // Otherwise the reply must not wait until the last buffers are hashed.
-        let (has_all, mut rest) = (self.has_hashed_all(), Vec::new());
-        while let Some(buffer) = self.next_written().await? {
-            rest.extend(has_all.then_some(buffer));
-        }
+        Ok((self.complete().await?.0, self.pin))
+    }
+
+    /// Works like [`BlobWriter::finish`], and returns the written bytes as the content of a file.
+    ///
+    /// # Errors
+    ///
+    /// If the disk fails.
+    pub async fn finish_content(mut self) -> Result<(FileContent, PinSet), StoreError> {
+        let (extent, sha256) = self.complete().await?;
+        Ok((content_of(extent, sha256), self.pin))
+    }
+
+    async fn complete(&mut self) -> Result<(Extent, Option<[u8; 32]>), StoreError> {
+        self.wait_for_writes().await?;
         let padded = self.end.next_multiple_of(BLOCK_BYTES as u64);
         if padded < self.allocated {
             self.pin.begin_write(self.blob);
@@ -326,12 +339,13 @@ impl BlobWriter {
                 .map_err(|error| self.failed("truncate", &error))?;
             self.pin.end_write(self.blob);
         }
-        let (is_new, extent) = (!self.was_synced, self.sync().await?);
-        if is_new {
-            let early = &self.files.early_checksums;
-            early.finish_later(&extent, *self.early, rest);
-        }
-        Ok((extent, self.pin))
+        // The last buffers are hashed during the flush.
+        let extent = self.sync().await?;
+        let sha256 = match self.hasher.take() {
+            Some(hasher) => hasher.finish(&extent).await,
+            None => None,
+        };
+        Ok((extent, sha256))
     }
 
     /// Makes the bytes durable that were written so far, and returns their extent. More may follow.
@@ -340,8 +354,7 @@ impl BlobWriter {
     ///
     /// If the disk fails.
     pub async fn sync(&mut self) -> Result<Extent, StoreError> {
-        self.was_synced = true;
-        self.settle().await?;
+        self.wait_for_writes().await?;
         self.pin.begin_write(self.blob);
         // Together the syncs share a commit of the filesystem's journal, and a round trip to the backups.
         let (bytes, name) = futures::join!(self.file.sync_data(), self.sync_name());

@@ -17,7 +17,11 @@ pub(crate) type DirectoryKey = (u8, u8, u8);
 
 /// State of the directories that all shards share.
 #[derive(Debug, Default)]
-pub(crate) struct BlobDirectories(Mutex<Known>);
+pub(crate) struct BlobDirectories {
+    known: Mutex<Known>,
+    /// Held during a removal, so that nobody begins to use a directory that is about to go.
+    removal: futures::lock::Mutex<()>,
+}
 
 #[derive(Debug, Default)]
 struct Known {
@@ -52,7 +56,8 @@ impl BlobDirectories {
         key: DirectoryKey,
     ) -> Result<HeldDirectory<'_>, StoreError> {
         let (held, is_durable) = {
-            let mut known = self.0.lock();
+            let _no_removal = self.removal.lock().await;
+            let mut known = self.known.lock();
             known.held.push(key);
             (HeldDirectory { all: self, key }, known.durable.contains(&key))
         };
@@ -68,33 +73,34 @@ impl BlobDirectories {
 
     /// Syncs both directories into their parents. They must be held, or have a file.
     pub(crate) async fn sync(&self, disk: &dyn Disk, blobs: &Path, key: DirectoryKey) -> io::Result<()> {
-        if self.0.lock().durable.contains(&key) {
+        if self.known.lock().durable.contains(&key) {
             return Ok(());
         }
         let (outer, _) = paths_of(blobs, key);
         let (first, second) = futures::join!(disk.sync_dir(blobs), disk.sync_dir(&outer));
         first.and(second)?;
-        self.0.lock().durable.insert(key);
+        self.known.lock().durable.insert(key);
         Ok(())
     }
 
     /// Removes the empty directories of a key, unless somebody is about to create a file there.
-    pub(crate) fn remove_if_empty(&self, disk: &dyn Disk, blobs: &Path, key: DirectoryKey) {
+    pub(crate) async fn remove_if_empty(&self, disk: &dyn Disk, blobs: &Path, key: DirectoryKey) {
         let (outer, inner) = paths_of(blobs, key);
-        let mut known = self.0.lock();
-        if known.held.contains(&key) || !disk.remove_empty_dir(&inner) {
+        let _removal = self.removal.lock().await;
+        let held = self.known.lock().held.clone();
+        if held.contains(&key) || !disk.remove_empty_dir(&inner).await {
             return;
         }
-        known.durable.remove(&key);
-        if !known.held.iter().any(|held| (held.0, held.1) == (key.0, key.1)) {
-            disk.remove_empty_dir(&outer);
+        self.known.lock().durable.remove(&key);
+        if !held.iter().any(|held| (held.0, held.1) == (key.0, key.1)) {
+            disk.remove_empty_dir(&outer).await;
         }
     }
 }
 
 impl Drop for HeldDirectory<'_> {
     fn drop(&mut self) {
-        let held = &mut self.all.0.lock().held;
+        let held = &mut self.all.known.lock().held;
         if let Some(index) = held.iter().position(|key| *key == self.key) {
             held.swap_remove(index);
         }

@@ -1,34 +1,32 @@
 //! Background job that computes the SHA-256 of files that got none during the upload.
 //!
-//! SHA-256 is slower than ingest, so it must not delay uploads. Files without a checksum are an index of the
-//! tree, which this job works off in small slices. Many results make one change, which applies only to the
-//! versions that were read. Large blobs are read with direct I/O, so that they do not push files in use out of
+//! These are resumable uploads, and files that were appended to or changed in parts. They are an index of the tree,
+//! which this job works off in small slices, on the computing threads. Many results make one change, which applies only
+//! to the versions that were read. Large blobs are read with direct I/O, so that they do not push files in use out of
 //! the page cache. Bytes that were [hashed during the upload](crate::EarlyChecksums) are not read.
 //!
 //! Associations take turns of equal bytes, also in the middle of a file. Copies share their extents, so they get
 //! the checksum of the first one without a read. After an append, the job continues from the last state that it
-//! has kept. Files in the log are [hashed several at once](crate::batch_sha256).
+//! has kept.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 use std::time::Duration;
 
 use aws_lc_rs::digest;
-use bytes::Bytes;
 use filegrid_base::clock;
 use filegrid_base::limits::BLOCK_BYTES;
-use filegrid_base::uring::AlignedBuf;
+use filegrid_base::uring::{self, AlignedBuf};
 use filegrid_tree::{
     AssociationId, Command, DirId, Extent, FileChecksum, FileRow, Protocol, Row, RowKind, keys,
 };
 
-use super::batch_sha256::Sha256Batch;
-use super::early_checksums::{ChecksumDemand, EarlySum, PartialSum};
+use super::early_checksums::PartialSum;
 use super::{FileChunk, OpenFile, Store, StoreError};
 use crate::limits::{
-    CHECKSUM_BATCH_BYTES, CHECKSUM_BEGINNINGS_MAX_COUNT, CHECKSUM_QUEUED_MAX_COUNT,
-    CHECKSUM_SEARCH_MAX_COUNT, CHECKSUM_SLICE_BYTES, CHECKSUM_TURN_BYTES, CHECKSUMS_PER_CHANGE_MAX_COUNT,
-    INLINE_MAX_BYTES, KNOWN_CONTENTS_MAX_COUNT,
+    CHECKSUM_BEGINNINGS_MAX_COUNT, CHECKSUM_QUEUED_MAX_COUNT, CHECKSUM_SEARCH_MAX_COUNT,
+    CHECKSUM_SLICE_BYTES, CHECKSUM_TURN_BYTES, CHECKSUMS_PER_CHANGE_MAX_COUNT, INLINE_MAX_BYTES,
+    KNOWN_CONTENTS_MAX_COUNT,
 };
 
 /// Bytes as which a file counts at least, so that the checksums of a turn fit into one change.
@@ -91,15 +89,11 @@ impl KnownSums {
         Some(sum)
     }
 
-    fn add_whole(&mut self, key: [u8; 32], sha256: [u8; 32]) {
+    fn add(&mut self, key: [u8; 32], sum: &PartialSum, sha256: [u8; 32]) {
         if self.whole.len() >= KNOWN_CONTENTS_MAX_COUNT {
             self.whole.clear();
         }
         self.whole.insert(key, sha256);
-    }
-
-    fn add(&mut self, key: [u8; 32], sum: &PartialSum, sha256: [u8; 32]) {
-        self.add_whole(key, sha256);
         if sum.length > INLINE_MAX_BYTES as u64 {
             if self.beginnings.len() >= CHECKSUM_BEGINNINGS_MAX_COUNT {
                 self.beginnings.pop_front();
@@ -130,21 +124,8 @@ struct FileSum {
 enum FileProgress {
     Unfinished,
     Hashed([u8; 32]),
-    /// The key and all bytes of a small file, which are still to be hashed.
-    Read([u8; 32], Bytes),
     /// The file has changed or is damaged.
     Skipped,
-}
-
-/// Small files that were read, with the keys of their contents. Their checksums are still missing.
-type ReadFiles = Sha256Batch<(FileChecksum, [u8; 32]), Bytes>;
-
-/// Hashes the files that were read, and appends their checksums to `sums`.
-async fn hash_read_files(read: ReadFiles, known: &mut KnownSums, sums: &mut Vec<FileChecksum>) {
-    for ((file, key), sha256) in read.hash_while(|| true).await {
-        known.add_whole(key, sha256);
-        sums.push(FileChecksum { sha256, ..file });
-    }
 }
 
 /// Returns a key for the end of each extent of a file. Files with the same first extents share them.
@@ -198,12 +179,6 @@ impl Store {
                 self.find_unhashed(job)?;
             }
         }
-    }
-
-    /// Keeps uploads from adding to the work of the job, for as long as the result exists.
-    #[must_use]
-    pub fn demand_checksums(&self) -> ChecksumDemand {
-        self.0.shared.early_checksums.demand()
     }
 
     /// Adds the files of the next part of the index to the queues, unless the last round has found all.
@@ -268,7 +243,6 @@ impl Store {
         known: &mut KnownSums,
     ) -> Result<(), StoreError> {
         let (mut sums, mut left, mut failed) = (Vec::new(), CHECKSUM_TURN_BYTES, Ok(()));
-        let mut read = ReadFiles::default();
         while left > 0 && failed.is_ok() {
             let next = match &queue.unfinished {
                 Some(sum) => queue.files.remove_entry(&sum.version),
@@ -298,24 +272,11 @@ impl Store {
                     version,
                     sha256,
                 }),
-                Ok(FileProgress::Read(key, bytes)) => {
-                    let file = FileChecksum {
-                        directory,
-                        name,
-                        version,
-                        sha256: [0; 32],
-                    };
-                    read.push((file, key), bytes);
-                }
                 Ok(FileProgress::Skipped) => {}
                 Err(error) => failed = Err(error),
             }
             queue.due = queue.due.saturating_sub(1);
-            if read.bytes() >= CHECKSUM_BATCH_BYTES {
-                hash_read_files(std::mem::take(&mut read), known, &mut sums).await;
-            }
         }
-        hash_read_files(read, known, &mut sums).await;
         if !sums.is_empty() {
             let command = Command::SetSha256 { sums };
             self.commit(association, Protocol::Api, command, Vec::new(), Vec::new())
@@ -350,21 +311,15 @@ impl Store {
             sum.sum = known.continue_from(&row, &keys).unwrap_or_default();
         }
         let first = row.extents.first().filter(|_| sum.sum.length == 0);
-        match first.and_then(|first| self.0.shared.early_checksums.take(first)) {
-            Some(EarlySum::Beginning(early)) => sum.sum = *early,
-            Some(EarlySum::Whole(sha256)) if row.extents.len() == 1 => {
-                sum.sum.length = row.size;
-                known.add_whole(key, sha256);
-                return Ok(FileProgress::Hashed(sha256));
-            }
-            Some(EarlySum::Whole(_)) | None => {}
+        if let Some(early) = first.and_then(|first| self.0.shared.early_checksums.take(first)) {
+            sum.sum = early;
         }
         let hashed = async {
             if let Some(sha256) = sum.sum.finish(row.size, row.crc32) {
                 return Ok(FileProgress::Hashed(sha256));
             }
             match self.open_row(association, row)? {
-                Some(file) => sum.add(&file, key, max_bytes).await,
+                Some(file) => sum.add(&file, max_bytes).await,
                 None => Ok(FileProgress::Skipped),
             }
         };
@@ -403,36 +358,34 @@ impl Store {
 }
 
 impl FileSum {
+    /// Adds a range of a buffer on a computing thread, and returns the buffer.
+    async fn update<B: AsRef<[u8]> + Send + 'static>(&mut self, range: Range<usize>, buffer: B) -> B {
+        let mut sum = self.sum.clone();
+        let (sum, buffer) = uring::compute(move || {
+            sum.update(buffer.as_ref().get(range).unwrap_or_default());
+            (sum, buffer)
+        })
+        .await;
+        self.sum = sum;
+        buffer
+    }
+
     /// Reads further slices of the file, until they have `max_bytes` or the file ends.
-    ///
-    /// Returns a file without hashing it if one record of the log contains it.
-    async fn add(
-        &mut self,
-        file: &OpenFile,
-        key: [u8; 32],
-        max_bytes: u64,
-    ) -> Result<FileProgress, StoreError> {
+    async fn add(&mut self, file: &OpenFile, max_bytes: u64) -> Result<FileProgress, StoreError> {
         let (end, mut buffer) = (self.sum.length + max_bytes, None);
         while let Some(piece) = file
             .content
             .read_chunk(self.sum.length, CHECKSUM_SLICE_BYTES as u64)
             .await?
         {
-            let bytes: &[u8] = match &piece {
-                FileChunk::Bytes(bytes)
-                    if bytes.len() as u64 == file.row.size && crc32fast::hash(bytes) == file.row.crc32 =>
-                {
-                    self.sum.length = file.row.size;
-                    return Ok(FileProgress::Read(key, bytes.clone()));
-                }
-                FileChunk::Bytes(bytes) => bytes,
+            match piece {
+                FileChunk::Bytes(bytes) => drop(self.update(0..bytes.len(), bytes).await),
                 FileChunk::File(chunk) => {
                     let new = || AlignedBuf::with_capacity(CHECKSUM_SLICE_BYTES + BLOCK_BYTES);
                     let (filled, range) = chunk.read_blocks(buffer.take().unwrap_or_else(new)).await?;
-                    buffer.insert(filled).get(range).unwrap_or_default()
+                    buffer = Some(self.update(range, filled).await);
                 }
-            };
-            self.sum.update(bytes);
+            }
             if (end..file.row.size).contains(&self.sum.length) {
                 return Ok(FileProgress::Unfinished);
             }

@@ -1,30 +1,22 @@
-//! Hashes uploads while their bytes are in memory, if the shard has time for it.
+//! Hashes a large blob from its write buffers, so that no upload is read back from the disk.
 //!
-//! The [checksum job](crate::ChecksumJob) takes the result instead of reading the blob, or continues where the hashing
-//! has stopped. So a result may be missing or dropped at any time.
-//!
-//! While a job is far behind, uploads hash all their bytes, and so cannot outrun it.
+//! The state of the hash is kept after the last buffer. The next request of a resumable upload continues from it, and
+//! so does the [checksum job](crate::ChecksumJob). If the state is missing, as after a restart, the job reads the blob.
 
-use std::cell::{Cell, RefCell};
-use std::collections::HashMap;
-use std::rc::Rc;
+use std::collections::{HashMap, VecDeque};
+use std::future::poll_fn;
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 
 use aws_lc_rs::digest;
-use filegrid_base::{shard_load, uring};
+use filegrid_base::uring::{self, AlignedBuf};
 use filegrid_tree::{BlobId, Extent};
+use futures::FutureExt as _;
+use futures::channel::oneshot;
 use parking_lot::Mutex;
 
-use crate::batch_sha256::Sha256Batch;
-use crate::limits::{
-    CHECKSUM_SLICE_BYTES, EARLY_CHECKSUMS_GATHER_TIME, EARLY_CHECKSUMS_MAX_COUNT,
-    EARLY_CHECKSUMS_WAITING_MAX_BYTES,
-};
-
-thread_local! {
-    /// Bytes that tasks of this shard still have to hash.
-    static WAITING_BYTES: Cell<usize> = const { Cell::new(0) };
-}
+use crate::batch_sha256::Sha256Queue;
+use crate::limits::EARLY_CHECKSUMS_MAX_COUNT;
 
 /// Checksums of the beginning of some content.
 #[derive(Clone)]
@@ -53,147 +45,132 @@ impl PartialSum {
         self.crc32.update(bytes);
     }
 
-    /// Adds the next bytes in slices, while the shard is free or checksums are demanded.
-    ///
-    /// Returns false if some are left.
-    pub(crate) async fn update_while_free(&mut self, bytes: &[u8], early: &EarlyChecksums) -> bool {
-        for slice in bytes.chunks(CHECKSUM_SLICE_BYTES) {
-            if !shard_load::is_free() && !early.is_demanded() {
-                return false;
-            }
-            // Replies and writes to the disk go first.
-            uring::yield_now().await;
-            self.update(slice);
-        }
-        true
-    }
-
     /// Returns the SHA-256 if the added bytes have this length and CRC32.
     pub(crate) fn finish(&self, length: u64, crc32: u32) -> Option<[u8; 32]> {
-        let is_whole = self.length == length && self.crc32.clone().finalize() == crc32;
-        is_whole.then(|| self.sha256.clone().finish().as_ref().try_into().ok())?
+        let sha256 = || self.sha256.clone().finish().as_ref().try_into().ok();
+        self.covers(length, crc32).then(sha256)?
+    }
+
+    fn covers(&self, length: u64, crc32: u32) -> bool {
+        self.length == length && self.crc32.clone().finalize() == crc32
     }
 }
 
-/// Blob, offset, length and CRC32 of an extent.
-type ExtentKey = (BlobId, u64, u64, u32);
-
-fn key_of(extent: &Extent) -> ExtentKey {
-    (extent.blob, extent.offset, extent.length, extent.crc32)
-}
-
-/// Copies of the small blobs that a shard is about to hash.
-pub(crate) type SmallUploads = Sha256Batch<ExtentKey, Vec<u8>>;
-
-/// What is known about the bytes of a new extent.
-pub(crate) enum EarlySum {
-    /// State after its first bytes, or after all.
-    Beginning(Box<PartialSum>),
-    /// SHA-256 of all its bytes, which cannot be continued.
-    Whole([u8; 32]),
-}
-
-/// Checksums of the beginnings of new extents. All shards share them.
+/// Checksums of uploads. All shards share them.
 #[derive(Default)]
 pub struct EarlyChecksums {
-    /// Newer and older results. Nobody takes those of aborted uploads, so the older ones make room.
-    sums: Mutex<[HashMap<ExtentKey, EarlySum>; 2]>,
-    /// Each [`ChecksumDemand`] has a reference.
-    demands: Arc<()>,
-}
-
-/// Makes the uploads of all shards compute their checksums before their replies, until it is dropped.
-pub struct ChecksumDemand {
-    _reference: Arc<()>,
+    /// States at the ends of newer and of older blobs. Most are never taken, so the older ones make room.
+    ends: Mutex<[HashMap<BlobId, Box<PartialSum>>; 2]>,
+    pub(crate) small: Sha256Queue,
 }
 
 impl EarlyChecksums {
-    pub(crate) fn demand(&self) -> ChecksumDemand {
-        ChecksumDemand {
-            _reference: Arc::clone(&self.demands),
-        }
+    /// Forgets the state of a blob, and returns it if it covers exactly this extent.
+    pub(crate) fn take(&self, extent: &Extent) -> Option<PartialSum> {
+        let sum = self
+            .ends
+            .lock()
+            .iter_mut()
+            .find_map(|ends| ends.remove(&extent.blob))?;
+        (extent.offset == 0 && sum.covers(extent.length, extent.crc32)).then_some(*sum)
     }
 
-    pub(crate) fn is_demanded(&self) -> bool {
-        Arc::strong_count(&self.demands) > 1
-    }
-
-    /// Removes and returns the checksums of the beginning of an extent.
-    pub(crate) fn take(&self, extent: &Extent) -> Option<EarlySum> {
-        let mut sums = self.sums.lock();
-        sums.iter_mut().find_map(|sums| sums.remove(&key_of(extent)))
-    }
-
-    /// Hashes a small blob soon, together with the others of its shard, if that has time for it.
-    pub(crate) fn hash_later(
-        self: &Arc<Self>,
-        waiting: &Rc<RefCell<SmallUploads>>,
-        extent: &Extent,
-        bytes: &[u8],
-    ) {
-        let before = waiting.borrow().bytes();
-        if !Self::has_time_for(before + bytes.len()) {
-            return;
+    fn keep(&self, blob: BlobId, sum: Box<PartialSum>) {
+        let [newer, older] = &mut *self.ends.lock();
+        if newer.len() >= EARLY_CHECKSUMS_MAX_COUNT / 2 {
+            *older = std::mem::take(newer);
         }
-        waiting.borrow_mut().push(key_of(extent), bytes.to_vec());
-        if before > 0 {
-            return;
-        }
-        let (sums, waiting) = (Arc::clone(self), Rc::clone(waiting));
-        uring::spawn(async move {
-            uring::sleep(EARLY_CHECKSUMS_GATHER_TIME).await;
-            let batch = waiting.take();
-            let bytes = batch.bytes();
-            WAITING_BYTES.set(WAITING_BYTES.get() + bytes);
-            for (key, sha256) in batch.hash_while(shard_load::is_free).await {
-                sums.keep(key, EarlySum::Whole(sha256));
-            }
-            WAITING_BYTES.set(WAITING_BYTES.get() - bytes);
+        newer.insert(blob, sum);
+    }
+}
+
+/// Hashes the buffers of one blob in their order, on the computing threads.
+pub(crate) struct BlobHasher {
+    line: Arc<HashLine>,
+    /// Each buffer returns to its shard, which reuses the memory.
+    lent: VecDeque<oneshot::Receiver<AlignedBuf>>,
+}
+
+struct HashLine {
+    all: Arc<EarlyChecksums>,
+    state: Mutex<LineState>,
+}
+
+struct LineState {
+    /// `None` while a thread works with it.
+    sum: Option<Box<PartialSum>>,
+    waiting: VecDeque<(AlignedBuf, oneshot::Sender<AlignedBuf>)>,
+}
+
+impl BlobHasher {
+    /// Continues after the bytes that `sum` covers.
+    pub(crate) fn new(all: &Arc<EarlyChecksums>, sum: PartialSum) -> Self {
+        let state = Mutex::new(LineState {
+            sum: Some(Box::new(sum)),
+            waiting: VecDeque::new(),
         });
+        let all = Arc::clone(all);
+        Self {
+            line: Arc::new(HashLine { all, state }),
+            lent: VecDeque::new(),
+        }
     }
 
-    /// Adds the last bytes of an extent to its checksums in a task of its own, and keeps the result.
-    pub(crate) fn finish_later<B: AsRef<[u8]> + 'static>(
-        self: &Arc<Self>,
-        extent: &Extent,
-        mut sum: PartialSum,
-        rest: Vec<B>,
-    ) {
-        let key = key_of(extent);
-        let bytes: usize = rest.iter().map(|bytes| bytes.as_ref().len()).sum();
-        if !Self::has_time_for(bytes) {
-            return self.keep_beginning(key, sum);
+    pub(crate) fn add(&mut self, buffer: AlignedBuf) {
+        let (done, lent) = oneshot::channel();
+        self.lent.push_back(lent);
+        self.line.state.lock().waiting.push_back((buffer, done));
+        Arc::clone(&self.line).advance();
+    }
+
+    pub(crate) fn buffers_count(&self) -> usize {
+        self.lent.len()
+    }
+
+    /// Frees the buffers that are hashed. Is ready when none is left.
+    pub(crate) fn poll_idle(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        while let Some(oldest) = self.lent.front_mut() {
+            drop(ready!(oldest.poll_unpin(context)));
+            self.lent.pop_front();
         }
-        WAITING_BYTES.set(WAITING_BYTES.get() + bytes);
-        let sums = Arc::clone(self);
-        uring::spawn(async move {
-            for bytes in rest {
-                if !sum.update_while_free(bytes.as_ref(), &sums).await {
-                    break;
-                }
-            }
-            WAITING_BYTES.set(WAITING_BYTES.get() - bytes);
-            sums.keep_beginning(key, sum);
+        Poll::Ready(())
+    }
+
+    /// Keeps the state after the extent of all added buffers. Returns the SHA-256 if that begins its blob.
+    pub(crate) async fn finish(mut self, added: &Extent) -> Option<[u8; 32]> {
+        poll_fn(|context| self.poll_idle(context)).await;
+        let mut sum = self.line.state.lock().sum.take()?;
+        // The writer has computed the CRC32 already.
+        sum.crc32.combine(&crc32fast::Hasher::new_with_initial_len(
+            added.crc32,
+            added.length,
+        ));
+        let sha256 = sum.finish(added.length, added.crc32);
+        self.line.all.keep(added.blob, sum);
+        sha256
+    }
+}
+
+impl HashLine {
+    /// Passes the next buffer to a thread, unless one is at work. So blobs take turns of one buffer.
+    fn advance(self: Arc<Self>) {
+        let next = {
+            let LineState { sum, waiting } = &mut *self.state.lock();
+            sum.take_if(|_| !waiting.is_empty())
+                .and_then(|sum| Some((sum, waiting.pop_front()?)))
+        };
+        let Some((mut sum, (buffer, done))) = next else {
+            return;
+        };
+        uring::spawn_computation(move || {
+            // A small upload must not wait for the turns of hundreds of large ones.
+            self.all.small.hash_next();
+            sum.length += buffer.len() as u64;
+            sum.sha256.update(&buffer);
+            self.state.lock().sum = Some(sum);
+            // The upload may have been aborted.
+            let _ = done.send(buffer);
+            self.advance();
         });
-    }
-
-    fn has_time_for(bytes: usize) -> bool {
-        shard_load::is_free() && WAITING_BYTES.get() + bytes <= EARLY_CHECKSUMS_WAITING_MAX_BYTES
-    }
-
-    fn keep_beginning(&self, key: ExtentKey, sum: PartialSum) {
-        if sum.length > 0 {
-            self.keep(key, EarlySum::Beginning(Box::new(sum)));
-        }
-    }
-
-    fn keep(&self, key: ExtentKey, sum: EarlySum) {
-        let mut sums = self.sums.lock();
-        let [newer, older] = &mut *sums;
-        let is_full = newer.len() >= EARLY_CHECKSUMS_MAX_COUNT / 2;
-        let dropped = is_full.then(|| std::mem::replace(older, std::mem::take(newer)));
-        newer.insert(key, sum);
-        drop(sums);
-        drop(dropped);
     }
 }

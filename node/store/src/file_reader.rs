@@ -2,30 +2,26 @@
 
 use std::any::Any;
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::os::fd::BorrowedFd;
-use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use filegrid_base::limits::{BLOCK_BYTES, COLD_READ_BYTES};
 use filegrid_base::uring::AlignedBuf;
-use filegrid_common::limits::REPLICAS_MAX_COUNT;
 use filegrid_tree::{AssociationId, BlobId, Extent};
 
-use super::blob::blob_path;
+use super::StoreError;
 use super::blob_index::BlobLocation;
+use super::blob_reader::{Reader, cannot_read};
 use super::hot_files::{HotFile, NewHotFile};
-use super::log::{RECORD_HEADER_BYTES, RecordKind, RecordLocation, segment_name, verify_record};
+use super::log::RecordLocation;
 use super::pins::PinSet;
-use super::record_payload::BLOB_ID_BYTES;
 use super::remote_content::RemoteReader;
 use super::verifier::{StoredBytes, Verifier};
-use super::{CommitterRequest, CommitterSender, DamagedContent, Shared, StoreError};
-use crate::disk::{Disk, DiskFile, OpenHow};
-use crate::limits::OPEN_SEGMENTS_MAX_COUNT;
+use crate::disk::DiskFile;
 
 /// An extent, with the location of its blob.
 #[derive(Debug, Clone, Copy)]
@@ -269,6 +265,22 @@ impl FileReader {
         Ok(())
     }
 
+    /// Returns the length of the inline blob that the reader keeps in memory for its next chunks.
+    #[must_use]
+    pub fn held_bytes(&self) -> usize {
+        match &*self.last.borrow() {
+            Some((_, Source::Record(bytes))) => bytes.len(),
+            Some((_, Source::File(_))) | None => 0,
+        }
+    }
+
+    /// Frees the [held bytes](Self::held_bytes). The next chunk reads and verifies them again.
+    pub fn release_held_bytes(&self) {
+        self.last
+            .borrow_mut()
+            .take_if(|(_, source)| matches!(source, Source::Record(_)));
+    }
+
     /// Makes reads bypass the page cache.
     ///
     /// Chunks of large blobs must then be read with [`BlobRange::read_blocks`].
@@ -409,158 +421,6 @@ impl FileReader {
     }
 }
 
-/// Open segments of a shard, for reading inline blobs.
-pub(super) struct Reader {
-    disk: Rc<dyn Disk>,
-    data: PathBuf,
-    damaged: Arc<DamagedContent>,
-    committers: Vec<CommitterSender>,
-    segments: RefCell<HashMap<SegmentKey, Rc<dyn DiskFile>>>,
-}
-
-/// Log, segment number, and true if reads bypass the page cache.
-type SegmentKey = (u8, u32, bool);
-
-impl Reader {
-    pub(super) fn new(disk: Rc<dyn Disk>, shared: &Shared) -> Self {
-        Self {
-            disk,
-            data: shared.data.clone(),
-            damaged: Arc::clone(&shared.damaged),
-            committers: shared.committers.clone(),
-            segments: RefCell::new(HashMap::new()),
-        }
-    }
-
-    async fn open(&self, path: &Path, direct: bool) -> std::io::Result<Rc<dyn DiskFile>> {
-        let how = OpenHow {
-            direct,
-            ..OpenHow::READ
-        };
-        self.disk.open(path, how).await
-    }
-
-    pub(super) async fn blob(
-        &self,
-        log: u8,
-        blob: BlobId,
-        direct: bool,
-    ) -> Result<Rc<dyn DiskFile>, StoreError> {
-        let path = blob_path(&super::log_directory(&self.data, log).join("blobs"), blob);
-        self.open(&path, direct)
-            .await
-            .map_err(|error| match error.kind() {
-                // Nobody removes a pinned blob, but the scrub may have moved a damaged one.
-                std::io::ErrorKind::NotFound => {
-                    StoreError::Damaged(format!(
-                        "cannot read {}: the file is missing; look for it in damaged/, or restore it from a backup",
-                        path.display()
-                    ))
-                }
-                _ => StoreError::disk("open", &path, &error),
-            })
-    }
-
-    fn segment_path(&self, log: u8, segment: u32) -> PathBuf {
-        super::log_directory(&self.data, log)
-            .join("log")
-            .join(segment_name(segment))
-    }
-
-    async fn segment(&self, log: u8, segment: u32, direct: bool) -> Result<Rc<dyn DiskFile>, StoreError> {
-        if let Some(file) = self.segments.borrow().get(&(log, segment, direct)) {
-            return Ok(Rc::clone(file));
-        }
-        let path = self.segment_path(log, segment);
-        let file = self
-            .open(&path, direct)
-            .await
-            .map_err(|error| StoreError::disk("open", &path, &error))?;
-        let mut segments = self.segments.borrow_mut();
-        if segments.len() >= OPEN_SEGMENTS_MAX_COUNT {
-            segments.clear();
-        }
-        segments.insert((log, segment, direct), Rc::clone(&file));
-        Ok(file)
-    }
-
-    /// Reads an inline blob, and verifies ID, generation and checksum of its record.
-    async fn record(
-        &self,
-        log: u8,
-        blob: BlobId,
-        place: &RecordLocation,
-        direct: bool,
-    ) -> Result<Bytes, StoreError> {
-        let file = self.segment(log, place.segment, direct).await?;
-        let bytes = RECORD_HEADER_BYTES + place.length as usize;
-        let block = BLOCK_BYTES as u64;
-        // Direct I/O reads whole blocks.
-        let start = if direct {
-            u64::from(place.offset) % block
-        } else {
-            0
-        };
-        let start = usize::try_from(start).unwrap_or(0);
-        let wanted = if direct {
-            (start + bytes).next_multiple_of(BLOCK_BYTES)
-        } else {
-            bytes
-        };
-        let offset = u64::from(place.offset) - start as u64;
-        let mut buffer = AlignedBuf::with_capacity(wanted);
-        buffer.resize_to_fill(wanted);
-        let buffer = if !direct && file.try_read_cached(&mut buffer, offset) == Some(bytes) {
-            buffer
-        } else {
-            let (read, buffer) = file.read_at(buffer, offset).await;
-            let read = read.map_err(|error| cannot_read(blob, &error))?;
-            if read < start + bytes {
-                return Err(damaged(log, blob, place, "the segment is too short"));
-            }
-            buffer
-        };
-        let record = buffer.get(start..).unwrap_or_default();
-        let payload = inline_payload(record, blob, place).map_err(|why| damaged(log, blob, place, &why))?;
-        let end = start + RECORD_HEADER_BYTES + payload.len();
-        let from = start + RECORD_HEADER_BYTES + BLOB_ID_BYTES;
-        Ok(Bytes::from_owner(buffer).slice(from..end))
-    }
-
-    /// Reads an inline blob from another replica, and lets the committer write it to the log again.
-    async fn fetch(&self, log: u8, blob: BlobId, place: RecordLocation) -> Option<Bytes> {
-        let (path, start) = (self.segment_path(log, place.segment), u64::from(place.offset));
-        let range = start..start + RECORD_HEADER_BYTES as u64 + u64::from(place.length);
-        for replica in 0..usize::from(REPLICAS_MAX_COUNT) {
-            if let Some(record) = self.disk.read_replica(replica, &path, range.clone()).await
-                && let Ok(payload) = inline_payload(&record, blob, &place)
-            {
-                let repair = CommitterRequest::Repair(blob, place, payload.to_vec());
-                // The node is stopping. The next read finds the damage again.
-                let _ = self.committers.get(usize::from(log))?.unbounded_send(repair);
-                return Some(record.slice(RECORD_HEADER_BYTES + BLOB_ID_BYTES..));
-            }
-        }
-        None
-    }
-}
-
-/// Verifies the record of an inline blob, and returns its payload, which begins with the ID.
-pub(super) fn inline_payload<'r>(
-    record: &'r [u8],
-    blob: BlobId,
-    place: &RecordLocation,
-) -> Result<&'r [u8], String> {
-    // Compaction copies the record under another kind.
-    let payload = verify_record(record, place, RecordKind::Blob)
-        .or_else(|_| verify_record(record, place, RecordKind::MovedBlob))
-        .map_err(|damage| damage.to_string())?;
-    if payload.first_chunk() != Some(&blob.0) {
-        return Err("the record holds another blob".to_owned());
-    }
-    Ok(payload)
-}
-
 /// Returns a range of an inline blob.
 fn part_of(blob: BlobId, bytes: &Bytes, from: u64, length: u64) -> Result<Bytes, StoreError> {
     let end = from.saturating_add(length);
@@ -571,15 +431,4 @@ fn part_of(blob: BlobId, bytes: &Bytes, from: u64, length: u64) -> Result<Bytes,
     }
     let (from, end) = (usize::try_from(from), usize::try_from(end));
     Ok(bytes.slice(from.unwrap_or(0)..end.unwrap_or(0)))
-}
-
-fn cannot_read(blob: BlobId, error: &std::io::Error) -> StoreError {
-    StoreError::Disk(format!("cannot read blob {blob}: {error}"))
-}
-
-fn damaged(log: u8, blob: BlobId, place: &RecordLocation, why: &str) -> StoreError {
-    StoreError::Damaged(format!(
-        "cannot read blob {blob} in segment {} of log {log} at byte {}: {why}",
-        place.segment, place.offset
-    ))
 }

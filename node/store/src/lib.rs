@@ -11,18 +11,18 @@
 //! | module | contents |
 //! |---|---|
 //! | `committer`, `committer_requests` | the only writer of a log; requests of other threads to it |
-//! | `log`, `record_payload` | the write-ahead log; the contents of its records |
+//! | `log`, `record_payload`, `logged_pictures` | the write-ahead log; its records; the files that it takes |
 //! | `kv`, `disk` | the key-value store with the tree; file access |
 //! | `blob`, `blob_index`, `pins` | files of large blobs; locations of all blobs; blobs that must stay |
 //! | `blob_directories`, `returnable_space` | the directories of these files; uploads that wait for space |
-//! | `open_file`, `file_reader`, `hot_files`, `memory_file` | reading files; small ones in memory |
+//! | `open_file`, `file_reader`, `blob_reader`, `hot_files`, `memory_file` | reading files; small ones in memory |
 //! | `verifier`, `read_check`, `damaged_content` | checksums during reads; known damage |
 //! | `remote_content`, `references` | content at storage targets; the index of such files |
 //! | `client`, `staged_content`, `file_stream`, `chunk_buffers` | access from threads that are no shards |
 //! | `event_log`, `notices`, `consumer` | stored events; events that are not stored; rows of consumers |
 //! | `history` | the rows of events, and the search in them |
 //! | `resumable`, `usage` | unfinished uploads; stored bytes and quotas |
-//! | `early_checksums`, `checksums`, `batch_sha256` | SHA-256 from memory; from the disk; of many files at once |
+//! | `batch_sha256`, `early_checksums`, `checksums` | SHA-256 of small uploads; of large ones; from the disk |
 //! | `scrub`, `orphan_gc` | background work on blobs |
 //! | `fingerprint`, `stored_blobs`, `repair` | equal files and intact blobs of replicas; their repair |
 //! | `lineage` | which of two replicas has changes that the other lacks |
@@ -33,6 +33,7 @@ mod batch_sha256;
 mod blob;
 mod blob_directories;
 mod blob_index;
+mod blob_reader;
 mod checksums;
 mod chunk_buffers;
 mod client;
@@ -54,6 +55,7 @@ pub mod kv;
 pub mod limits;
 mod lineage;
 pub mod log;
+mod logged_pictures;
 mod memory_file;
 mod moves;
 mod node_state;
@@ -91,12 +93,13 @@ use filegrid_tree::{AssociationId, BlobId, Extent, IdGenerator, View};
 use foldhash::{HashMap, HashSet};
 
 use self::blob::BlobFiles;
+use self::blob_reader::Reader;
 use self::chunk_buffers::ChunkBuffers;
-use self::file_reader::Reader;
 use self::hot_files::HotFiles;
 use self::kv::KvStore;
 use crate::disk::{Disk, DiskSpace};
 
+pub use self::batch_sha256::PendingSha256;
 pub use self::blob::BlobWriter;
 pub(crate) use self::blob_index::BlobLocation;
 pub use self::checksums::ChecksumJob;
@@ -113,7 +116,7 @@ pub use self::committer::{
 pub use self::committer_requests::{CommitterRequest, CommitterSender, DownloadCount, Spawn};
 pub use self::consumer::Consumer;
 pub use self::damaged_content::{DamagedContent, Recheck};
-pub use self::early_checksums::{ChecksumDemand, EarlyChecksums};
+pub use self::early_checksums::EarlyChecksums;
 pub use self::error::StoreError;
 pub use self::event_log::{EventInterests, EventLog, EventPage, EventSignal, EventSubscription, StoredEvent};
 pub use self::file_reader::{BlobRange, FileChunk, FileReader};
@@ -124,6 +127,7 @@ pub use self::fingerprint::{
 pub use self::held_content::held_ids;
 pub use self::history::{EventStream, FoundEvent, HistoryKey, HistoryPage, HistorySearch, PathHint, Probe};
 pub use self::lineage::{Lineage, LogTail, ReplicaPosition, ServedStart};
+pub use self::logged_pictures::CrowdedLogs;
 pub use self::moves::{MoveLink, MoveSender, failure_reply};
 pub use self::node_state::NodeState;
 pub use self::notices::Notice;
@@ -199,6 +203,8 @@ pub struct Shared {
     pub damaged: Arc<DamagedContent>,
     /// Checksums that were computed during uploads.
     pub early_checksums: Arc<EarlyChecksums>,
+    /// Logs that take no pictures.
+    pub crowded_logs: Arc<CrowdedLogs>,
 }
 
 impl Shared {
@@ -254,7 +260,7 @@ struct Inner {
     chunk_buffers: RefCell<Weak<ChunkBuffers>>,
     ids: RefCell<IdGenerator>,
     /// Small uploads that wait for their checksums.
-    small_uploads: Rc<RefCell<early_checksums::SmallUploads>>,
+    unhashed: RefCell<Vec<batch_sha256::Unhashed>>,
     /// Versions with damaged bytes: each is reported once per start, and not hashed again.
     unreadable: RefCell<HashSet<u64>>,
 }
@@ -277,7 +283,7 @@ impl Store {
             reader,
             hot_files,
             chunk_buffers: RefCell::default(),
-            small_uploads: Rc::default(),
+            unhashed: RefCell::default(),
             ids: RefCell::new(ids),
             unreadable: RefCell::default(),
         }))
@@ -437,11 +443,13 @@ impl Store {
     ) -> Result<BlobWriter, StoreError> {
         let end = last.offset + last.length;
         if !end.is_multiple_of(BLOCK_BYTES as u64) || !self.0.shared.pins.may_continue(last.blob) {
-            return self.blob_writer(association).await;
+            let mut writer = self.blob_writer(association).await?;
+            writer.forgo_checksum();
+            return Ok(writer);
         }
         let blobs = log_directory(&self.0.shared.data, self.log_of(association)).join("blobs");
         let pin = self.0.pins.pin(Pinned::Large(last.blob));
-        BlobWriter::resume(Rc::clone(&self.0.files), &blobs, (last.blob, end), pin).await
+        BlobWriter::resume(Rc::clone(&self.0.files), &blobs, last, pin).await
     }
 
     /// Returns true if content would use less than half of the blobs that it keeps on the disk.

@@ -2,11 +2,22 @@
 
 use std::time::Duration;
 
-/// Largest blob that is stored inline in a record of the log; a larger one gets a file.
-///
-/// Measured: the log is faster up to 512 KiB, but beyond 128 KiB the gain shrinks while compaction copies
-/// more.
+use filegrid_base::limits::{BLOCK_BYTES, TRANSFER_BUFFER_MAX_BYTES};
+
+/// Largest blob that is stored inline in a record of the log, whichever way it comes.
 pub const INLINE_MAX_BYTES: usize = 128 << 10;
+/// Largest new file that goes to a log with room for it, such as the picture of a camera.
+///
+/// It fits into one buffer of a transfer, with a block that shows if more follows.
+pub const PICTURE_MAX_BYTES: usize = TRANSFER_BUFFER_MAX_BYTES - BLOCK_BYTES;
+/// Segments from which a log takes no pictures. Each start and failover reads a block of every segment.
+pub(crate) const PICTURE_SEGMENTS_MAX_COUNT: u64 = 2048;
+/// Divisor that limits these segments by the file descriptors of the process. Each one takes two.
+pub(crate) const PICTURE_SEGMENTS_DESCRIPTORS_PART: u64 = 32;
+/// Divisor for the part of `unshipped_max_mib` that pictures may use up while the members are away.
+pub(crate) const PICTURES_UNSHIPPED_PART: u64 = 8;
+/// Pictures that a shard reads from the disk at a time: 16 MiB, which no budget counts yet.
+pub(crate) const PICTURE_READS_MAX_COUNT: usize = 32;
 /// Size at which a batch of the log is closed, unless it has to wait for the disk anyway.
 ///
 /// Measured: four writes of 256 KiB in flight are as fast as two of 1 MiB, and their replies are spread over
@@ -82,22 +93,14 @@ pub const QUARANTINE_S: u64 = 72 * 3600;
 pub(crate) const BLOB_ALLOCATE_MIN_BYTES: u64 = 1 << 20;
 /// Maximum space allocated for a large blob ahead of its bytes.
 pub(crate) const BLOB_ALLOCATE_MAX_BYTES: u64 = 64 << 20;
-/// Largest file whose SHA-256 is computed during the upload.
-///
-/// Measured: that takes some 4 microseconds, a later change of its own 15.
-pub(crate) const CHECKSUM_AT_UPLOAD_MAX_BYTES: usize = 8 << 10;
-/// Bytes of a file hashed before the job yields: some 150 microseconds of CPU.
+/// Largest file that its shard hashes itself. Waking a computing thread would cost about as much.
+pub(crate) const CHECKSUM_ON_SHARD_MAX_BYTES: usize = 8 << 10;
+/// Small files that are hashed in one batch: enough to find similar lengths for the lanes.
+pub(crate) const CHECKSUM_BATCH_MAX_COUNT: usize = 32;
+/// Bytes of a file that the checksum job and the scrub read at a time.
 pub(crate) const CHECKSUM_SLICE_BYTES: usize = 256 << 10;
-/// Share of the vector lanes that must be busy for that to be faster than one file after the other.
-pub(crate) const CHECKSUM_LANES_BUSY_MIN_PERCENT: usize = 60;
-/// Bytes of small files that the job reads before it hashes them, so that it finds similar lengths.
-pub(crate) const CHECKSUM_BATCH_BYTES: usize = 4 << 20;
-/// Time in which a shard gathers small uploads to hash them at once.
-pub(crate) const EARLY_CHECKSUMS_GATHER_TIME: Duration = Duration::from_millis(5);
-/// Checksums of new blobs that wait for the job: 10 MiB.
-pub(crate) const EARLY_CHECKSUMS_MAX_COUNT: usize = 1 << 15;
-/// Bytes of stored uploads that a shard keeps until it has hashed them: some milliseconds of CPU.
-pub(crate) const EARLY_CHECKSUMS_WAITING_MAX_BYTES: usize = 4 << 20;
+/// States of the checksums of new blobs that are kept for their continuation: 2 MiB.
+pub(crate) const EARLY_CHECKSUMS_MAX_COUNT: usize = 1 << 13;
 /// States of the checksums of large files that a shard keeps for their next append: 300 KiB.
 pub(crate) const CHECKSUM_BEGINNINGS_MAX_COUNT: usize = 1024;
 /// Checksums written in one change: some 100 KiB of record.

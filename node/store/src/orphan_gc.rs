@@ -59,7 +59,9 @@ pub async fn sweep(
             swept.quarantined += sweep_directory(shared, disk, &path, &quarantine, now_s).await?;
             if let (Ok(outer), Ok(inner)) = (u8::from_str_radix(&outer, 16), u8::from_str_radix(&inner, 16)) {
                 let directories = shared.pins.directories(log);
-                directories.remove_if_empty(disk.as_ref(), &blobs, (log, outer, inner));
+                directories
+                    .remove_if_empty(disk.as_ref(), &blobs, (log, outer, inner))
+                    .await;
             }
         }
     }

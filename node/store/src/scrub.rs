@@ -20,6 +20,7 @@ use super::committer::read_row;
 use super::kv::KvBatch;
 use super::verifier::StoredBytes;
 use super::{FileChunk, FileReader, OpenFile, Store, StoreError, blob, log_directory};
+use crate::blob_index::BlobLocation;
 use crate::kv::continue_if;
 use crate::limits::{
     CHECKSUM_SLICE_BYTES, INLINE_MAX_BYTES, KNOWN_CONTENTS_MAX_COUNT, SCRUB_LOOK_MAX_COUNT, SCRUB_SAVE_BYTES,
@@ -101,8 +102,18 @@ impl Store {
             return Ok(ScrubStep::Bytes(0));
         }
         let version = reading.version;
-        let read = self.scrub_slice(reading.association, &reading.content, reading.at);
-        let read = self.report_damage(version, read.await)?.unwrap_or(0);
+        let read = self
+            .scrub_slice(reading.association, &reading.content, reading.at)
+            .await;
+        // A damaged blob file is counted when it is quarantined.
+        if matches!(read, Err(StoreError::Damaged(_)))
+            && !self.is_unreadable(version)
+            && let Some((_, located)) = reading.content.extent_at(reading.at)
+            && matches!(located.place, BlobLocation::Inline(_))
+        {
+            metrics::mine().blobs_damaged.add(1);
+        }
+        let read = self.report_damage(version, read)?.unwrap_or(0);
         if read > 0 {
             if let Some((bytes, _)) = reading.extent().filter(|(_, end)| *end == reading.at + read) {
                 if scrub.verified.len() >= KNOWN_CONTENTS_MAX_COUNT {

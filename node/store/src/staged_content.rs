@@ -15,7 +15,7 @@ use super::{
     FileChunk, FileReader, FileSender, FileStream, InlineBlob, PinSet, StagedBlob, Store, StoreError,
     sha256_of,
 };
-use crate::limits::{CHECKSUM_AT_UPLOAD_MAX_BYTES, INLINE_MAX_BYTES, SEND_SLICE_BYTES};
+use crate::limits::{INLINE_MAX_BYTES, SEND_SLICE_BYTES};
 
 /// Content for a command of another thread. Its blobs are removed unless a command refers to them.
 #[derive(Debug)]
@@ -67,19 +67,22 @@ pub fn content_of(extent: Extent, sha256: Option<[u8; 32]>) -> FileContent {
 impl Store {
     /// Returns content and blob of a file that is small enough for the log. An empty file has no blob.
     ///
+    /// The content lacks the SHA-256 of the blob, see [`Store::begin_sha256`].
+    ///
     /// # Errors
     ///
     /// If this start has used up its IDs.
-    pub fn small_content(&self, bytes: Vec<u8>) -> Result<(FileContent, Option<InlineBlob>), StoreError> {
-        let early = &self.0.shared.early_checksums;
-        let is_hashed_now = bytes.len() <= CHECKSUM_AT_UPLOAD_MAX_BYTES || early.is_demanded();
-        let sha256 = is_hashed_now.then(|| sha256_of(&bytes));
+    pub fn small_content(
+        &self,
+        bytes: impl Into<Bytes>,
+    ) -> Result<(FileContent, Option<InlineBlob>), StoreError> {
+        let bytes: Bytes = bytes.into();
         if bytes.is_empty() {
             let content = FileContent {
                 extents: Vec::new(),
                 size: 0,
                 crc32: 0,
-                sha256,
+                sha256: Some(sha256_of(&[])),
             };
             return Ok((content, None));
         }
@@ -90,10 +93,23 @@ impl Store {
             length: bytes.len() as u64,
             crc32: crc32fast::hash(&bytes),
         };
-        if sha256.is_none() {
-            early.hash_later(&self.0.small_uploads, &extent, &bytes);
+        Ok((content_of(extent, None), Some(InlineBlob { id, bytes })))
+    }
+
+    /// Works like [`Store::small_content`], and waits for the SHA-256.
+    ///
+    /// # Errors
+    ///
+    /// If this start has used up its IDs.
+    pub async fn hashed_content(
+        &self,
+        bytes: Bytes,
+    ) -> Result<(FileContent, Option<InlineBlob>), StoreError> {
+        let (mut content, blob) = self.small_content(bytes)?;
+        if let Some(blob) = &blob {
+            content.sha256 = self.begin_sha256(blob.bytes.clone()).await.ok();
         }
-        Ok((content_of(extent, sha256), Some(InlineBlob { id, bytes })))
+        Ok((content, blob))
     }
 
     /// Stores the bytes of another thread, so that a command can refer to them.
@@ -111,7 +127,7 @@ impl Store {
             while let Some(chunk) = bytes.next().await {
                 all.extend_from_slice(&chunk?);
             }
-            let (content, blob) = self.small_content(all)?;
+            let (content, blob) = self.hashed_content(all.into()).await?;
             return Ok(StagedContent {
                 content,
                 inline_blobs: blob.into_iter().collect(),
@@ -134,9 +150,9 @@ impl Store {
         if !buffer.is_empty() {
             writer.write(buffer).await?;
         }
-        let (extent, pins) = writer.finish().await?;
+        let (content, pins) = writer.finish_content().await?;
         Ok(StagedContent {
-            content: content_of(extent, None),
+            content,
             inline_blobs: Vec::new(),
             pins,
         })

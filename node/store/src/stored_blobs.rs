@@ -8,8 +8,8 @@ use filegrid_tree::{BlobId, Extent, Id, Row, RowKind, View, keys};
 
 use crate::blob::blob_path;
 use crate::blob_index::{self, BlobRow};
+use crate::blob_reader::inline_payload;
 use crate::committer::{live_key, read_row};
-use crate::file_reader::inline_payload;
 use crate::fingerprint::log_of_segments;
 use crate::kv::continue_if;
 use crate::log::{Position, RECORD_HEADER_BYTES, RecordKind, RecordLocation, segment_name, segment_number};

@@ -66,7 +66,11 @@ impl Live {
         self.directory.obsolete.store(true, Ordering::Release);
     }
 
-    pub(super) fn write(&self, rows: Rows) -> Result<(), MachineError> {
+    pub(super) fn write(&self, mut rows: Rows) -> Result<(), MachineError> {
+        // Each change sets the number of its association's last event, so half of the rows are often outdated.
+        rows.reverse();
+        rows.sort_by(|(key, _), (other, _)| key.cmp(other));
+        rows.dedup_by(|(key, _), (newer, _)| key == newer);
         let mut batch = self.database.batch();
         for (key, value) in rows {
             match value {

@@ -78,7 +78,7 @@ fn a_replica_gets_what_it_has_missed_from_one_that_was_away_too() {
 #[ignore = "slow"]
 fn an_interrupted_first_copy_continues() {
     let mut cluster = Cluster::start(2, &[("catch_up_mib_s", "1")]);
-    let file = |seed: u64| (format!("/large-{seed}"), random_bytes(500_000, seed));
+    let file = |seed: u64| (format!("/large-{seed}"), random_bytes(550_000, seed));
     (0..24)
         .map(file)
         .for_each(|(path, bytes)| cluster.nodes[0].put(&path, &bytes));

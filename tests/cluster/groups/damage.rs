@@ -144,7 +144,7 @@ fn a_catch_up_leaves_a_small_file_that_is_damaged_on_the_primary() {
 fn a_catch_up_leaves_the_files_that_are_missing_on_the_primary() {
     let mut cluster = Cluster::replicated(2, &[]);
     cluster.nodes[0].allow_log("damaged");
-    let (small, large) = (random_bytes(5000, 1), random_bytes(500_000, 2));
+    let (small, large) = (random_bytes(5000, 1), random_bytes(600_000, 2));
     cluster.nodes[0].put("/small", &small);
     // These fill the first segment.
     for number in 0..90 {

@@ -151,7 +151,7 @@ fn a_target_of_the_operator_stays_after_a_move_of_its_files() {
     let (first, second) = (&cluster.nodes[0], &cluster.nodes[1]);
     let target = directory_target(first, &disk);
     first.put("/cold/a", b"1");
-    first.put("/large", &random_bytes(300_000, 1));
+    first.put("/large", &random_bytes(600_000, 1));
     assert_eq!(archive(first, "/cold", &target)["files"], 1);
     let rule = get_json(first, "/retention")["items"][0]["id"].clone();
     let rule = format!("/retention/{}", rule.as_str().unwrap());
@@ -171,7 +171,7 @@ fn a_target_of_the_operator_stays_after_a_move_of_its_files() {
 #[ignore = "slow"]
 fn copies_outlast_a_move_and_a_sweep_and_go_with_their_association() {
     let mut cluster = Cluster::replicated(2, &[]);
-    let (first, large) = (&cluster.nodes[0], random_bytes(300_000, 1));
+    let (first, large) = (&cluster.nodes[0], random_bytes(600_000, 1));
     let names: Vec<_> = (0..600).map(|number| format!("many/{number}")).collect();
     let mut files: Vec<_> = names
         .iter()
@@ -306,7 +306,7 @@ fn no_request_fails_during_moves() {
     let file = |number: u64| {
         (
             format!("/{number}"),
-            random_bytes(if number.is_multiple_of(5) { 200_000 } else { 100 }, number),
+            random_bytes(if number.is_multiple_of(5) { 600_000 } else { 100 }, number),
         )
     };
     let work = |node: &Server, protocol: usize| {

@@ -328,7 +328,7 @@ fn an_operator_creates_and_deletes_an_association_of_a_local_group() {
     let created = ask("POST", "/admin/associations", json!({ "name": "new" }));
     assert_eq!(created.status, 201, "{}", created.text());
     assert!(created.json()["usage"].is_object());
-    node.put("/large", &[7; 300_000]);
+    node.put("/large", &[7; 600_000]);
     let target = format!("/admin/associations/{}", node.association());
     assert_eq!(ask("PATCH", &target, json!({ "enabled": false })).status, 200);
     assert_eq!(

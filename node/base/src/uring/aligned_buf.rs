@@ -148,6 +148,7 @@ impl AlignedBuf {
     /// Frees the memory that this thread keeps for reuse.
     pub fn free_spare() {
         SPARE.take();
+        PagePart::free_spare();
     }
 
     /// Returns the number of bytes in use.

@@ -71,7 +71,7 @@ pub async fn call_blocking<T: Send + 'static>(
     CALLS.with(|queue| send(queue, call)).await
 }
 
-/// Runs a call that changes nothing. Such calls run side by side, and wait for no change.
+/// Runs a call that changes no content. Such calls run side by side, and wait for no change.
 ///
 /// # Errors
 /// Those of the call.

@@ -112,6 +112,11 @@ impl PagePart {
         taken.ok()?
     }
 
+    /// Frees the surplus pages of this thread whose last parts other threads have dropped.
+    pub(super) fn free_spare() {
+        PAGES.with_borrow_mut(free_unused);
+    }
+
     /// Returns the address of the first byte.
     pub(super) fn at(&self) -> NonNull<u8> {
         self.page.mapping.at(self.number * PART_BYTES)

@@ -12,6 +12,7 @@
 
 mod aligned_buf;
 mod blocking_calls;
+mod compute;
 mod driver;
 mod epoll;
 mod file;
@@ -29,6 +30,7 @@ mod task_scope;
 
 pub use aligned_buf::AlignedBuf;
 pub use blocking_calls::{call_blocking, read_blocking, unlink};
+pub use compute::{compute, computes_on_threads, spawn_computation};
 pub use driver::{Driver, driver};
 pub use file::File;
 #[cfg(not(feature = "simulation"))]

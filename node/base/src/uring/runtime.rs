@@ -47,6 +47,7 @@ pub(super) fn run_on<F: Future>(
         set.set(core);
         sched_setaffinity(None, &set)?;
     }
+    super::compute::USES_THREADS.set(true);
     match driver {
         Driver::IoUring => run_on_ring(main),
         Driver::Epoll => {

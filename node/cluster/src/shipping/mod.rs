@@ -21,8 +21,8 @@ use filegrid_tree::Change;
 use self::anti_entropy::Rounds;
 use self::full_sync::FullSync;
 use crate::limits::{
-    SHIP_BACKOFF, SHIP_BUSY_COUNT, SHIP_BUSY_INTERVAL, SHIP_HEARTBEAT_MS, SHIP_INTERVAL_MS, SHIP_MAX_BYTES,
-    SHIP_MAX_COUNT, SHIP_ROWS_MAX_COUNT, SHIP_UNREADABLE_BACKOFF,
+    SHIP_BACKOFF, SHIP_BUSY_COUNT, SHIP_BUSY_INTERVAL, SHIP_EMBEDDED_INTERVAL, SHIP_HEARTBEAT_MS,
+    SHIP_INTERVAL_MS, SHIP_MAX_BYTES, SHIP_MAX_COUNT, SHIP_ROWS_MAX_COUNT, SHIP_UNREADABLE_BACKOFF,
 };
 use crate::metadata::{Batch, MetadataClient, ShipOutcome};
 
@@ -253,7 +253,13 @@ impl LogShipper {
         };
         let sent = self.shipped + changes.len() as u64;
         let is_behind = sent < last;
-        let is_busy = changes.len() >= SHIP_BUSY_COUNT && !self.cluster.is_embedded();
+        let longest_pause = if self.cluster.is_embedded() {
+            SHIP_EMBEDDED_INTERVAL
+        } else if changes.len() >= SHIP_BUSY_COUNT {
+            SHIP_BUSY_INTERVAL
+        } else {
+            Duration::ZERO
+        };
         // Only a batch that reaches the end of the log shows its state at this time.
         let as_of_ms = (sent >= last).then_some(now_ms);
         let batch = Batch {
@@ -271,21 +277,24 @@ impl LogShipper {
             Sent::Gap(next) => self.went_to(next),
         }
         if !is_behind {
-            self.pause(begun, is_busy).await;
+            self.pause(begun, longest_pause).await;
         }
         Ok(())
     }
 
     /// Lets the changes of the next batch gather.
     ///
-    /// A busy log waits longer, unless a listing needs its changes.
-    async fn pause(&self, shipped_at: Instant, is_busy: bool) {
+    /// The pause is shorter than `longest` if a listing needs the changes, or they fill a batch.
+    async fn pause(&self, shipped_at: Instant, longest: Duration) {
         let (interval, progress) = (Duration::from_millis(SHIP_INTERVAL_MS), self.committer.progress());
         let rest = interval.saturating_sub(clock::monotonic() - shipped_at);
         if !rest.is_zero() {
             uring::sleep(rest).await;
         }
-        while is_busy && !progress.is_awaited() && clock::monotonic() - shipped_at < SHIP_BUSY_INTERVAL {
+        while clock::monotonic() - shipped_at < longest
+            && !progress.is_awaited()
+            && self.committer.tail_bytes() < SHIP_MAX_BYTES
+        {
             uring::sleep(interval).await;
         }
     }

@@ -8,7 +8,7 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use filegrid_base::error::Error;
-use filegrid_base::uring;
+use filegrid_base::{clock, uring};
 use filegrid_common::registry::MovePhase;
 use filegrid_store::EventInterests;
 use filegrid_tree::AssociationId;
@@ -152,7 +152,7 @@ impl EventStreams {
     /// Ends requests after their rights have changed, until the shard ends.
     async fn end_revoked(streams: Weak<Self>) {
         loop {
-            uring::sleep(Duration::from_millis(SESSION_CHECK_INTERVAL_MS)).await;
+            uring::sleep(clock::align(Duration::from_millis(SESSION_CHECK_INTERVAL_MS))).await;
             let Some(streams) = streams.upgrade() else { return };
             let open = streams.open.borrow();
             let states = open.values().flat_map(HashMap::values);

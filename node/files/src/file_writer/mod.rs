@@ -57,7 +57,7 @@ struct Stream {
 /// Location of a stream's bytes.
 enum Bytes {
     /// In memory: the bytes go into the log with the change.
-    Inline(Vec<u8>),
+    Inline(bytes::Bytes),
     /// In a blob file.
     Large(FileReader),
 }
@@ -132,9 +132,10 @@ impl<P: AsRef<[u8]> + 'static> FileWriter<P> {
             self.finish().await?;
         }
         let number = self.streams.len();
+        let is_first = number == 0 && self.size() == 0;
         let running = self
             .running
-            .get_or_insert_with(|| WriteStream::start(&self.files));
+            .get_or_insert_with(|| WriteStream::start(&self.files, is_first));
         running.feed.push(packet, data);
         self.pieces
             .put(at, length, ByteSource::New(number), running.length);
@@ -196,9 +197,8 @@ impl<P: AsRef<[u8]> + 'static> FileWriter<P> {
 
     /// Copies the finished streams into one if they are too many, or take too much memory.
     async fn limit_streams(&mut self) -> Result<(), Error> {
-        // An inline stream is in memory twice.
         let inline = self.streams.iter().map(|stream| match &stream.bytes {
-            Bytes::Inline(bytes) => 2 * bytes.len(),
+            Bytes::Inline(bytes) => bytes.len(),
             Bytes::Large(_) => 0,
         });
         let bytes = inline.sum();
@@ -457,7 +457,7 @@ impl<P: AsRef<[u8]> + 'static> FileWriter<P> {
             at: 0,
             ahead: (ByteSource::Zero, Ahead::default()),
         };
-        let ReceivedFile { stored, broken } = receive(&mut all, &self.files).await?;
+        let ReceivedFile { stored, broken } = receive(&mut all, &self.files, true).await?;
         broken.map_or(Ok(()), Err)?;
         if let Some(old) = &self.old {
             old.content.verify_rest().await?;
@@ -485,13 +485,13 @@ fn hole() -> Error {
 }
 
 impl<P: AsRef<[u8]> + 'static> WriteStream<P> {
-    fn start(files: &UserFiles) -> Self {
+    fn start(files: &UserFiles, is_first: bool) -> Self {
         let files = files.clone();
         let feed = Rc::new(WriteQueue::new());
         let (sender, arrived) = oneshot::channel();
         let mut fed = WriteQueueReader::new(Rc::clone(&feed), files.client().protocol.into());
         uring::spawn(async move {
-            let arrived = receive(&mut fed, &files).await;
+            let arrived = receive(&mut fed, &files, is_first).await;
             // The session may have dropped the file.
             let _ = sender.send(arrived);
         });

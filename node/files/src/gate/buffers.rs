@@ -3,6 +3,7 @@
 //! A transfer never fails for lack of it: it gets a smaller buffer, and a file that could have stayed in memory goes to
 //! the disk. So thousands of stalled transfers cost little, and the few fast ones have large buffers.
 
+use bytes::Bytes;
 use filegrid_base::budget::Share;
 use filegrid_base::limits::BLOCK_BYTES;
 use filegrid_base::metrics;
@@ -12,7 +13,7 @@ use filegrid_tree::AssociationId;
 use super::{SharedGate, UserFiles};
 use crate::limits::{BUFFER_MIN_BYTES, BUFFERS_ASSOCIATION_MAX_BYTES};
 
-/// Size of a buffer for the largest inline blob, and one block to detect that more follows.
+/// Size of a buffer for a small file, and one block to detect that more follows.
 pub(crate) const MIDDLE_BYTES: usize = INLINE_MAX_BYTES + BLOCK_BYTES;
 
 /// Memory of one buffer, from the budget of its association. Dropping it returns the bytes.
@@ -67,6 +68,14 @@ impl BufferMemory {
         bytes
     }
 
+    /// Shares a buffer, which stays charged until its last user drops it.
+    pub(crate) fn share(self, buffer: impl AsRef<[u8]> + Send + 'static) -> Bytes {
+        Bytes::from_owner(ChargedBuffer {
+            buffer,
+            _memory: self,
+        })
+    }
+
     /// Sets the size of the buffer, also in the metrics.
     fn set_bytes(&mut self, bytes: usize) {
         let before = std::mem::replace(&mut self.bytes, bytes);
@@ -79,5 +88,16 @@ impl BufferMemory {
 impl Drop for BufferMemory {
     fn drop(&mut self) {
         self.set_bytes(0);
+    }
+}
+
+struct ChargedBuffer<B> {
+    buffer: B,
+    _memory: BufferMemory,
+}
+
+impl<B: AsRef<[u8]>> AsRef<[u8]> for ChargedBuffer<B> {
+    fn as_ref(&self) -> &[u8] {
+        self.buffer.as_ref()
     }
 }

@@ -25,11 +25,7 @@ impl Memory {
     ///
     /// [`Error::Unavailable`] if the requests of the association, or of the node, hold too much.
     pub fn charge(&mut self, bytes: usize) -> Result<(), Error> {
-        if let Some(free_bytes) = self.free_bytes.checked_sub(bytes) {
-            self.free_bytes = free_bytes;
-            return Ok(());
-        }
-        if self.share.grow(bytes) {
+        if self.charge_leaving(bytes, 0) {
             return Ok(());
         }
         Err(Error::Unavailable {
@@ -37,6 +33,15 @@ impl Memory {
                 .to_owned(),
             retry_after: Duration::from_secs(1),
         })
+    }
+
+    /// Charges bytes, and returns true, if `spare` bytes of the budget stay free.
+    pub(crate) fn charge_leaving(&mut self, bytes: usize, spare: usize) -> bool {
+        if let Some(free_bytes) = self.free_bytes.checked_sub(bytes) {
+            self.free_bytes = free_bytes;
+            return true;
+        }
+        self.share.grow_leaving(bytes, spare)
     }
 
     /// Returns all bytes to the budget.

@@ -98,6 +98,7 @@ impl Node {
             remote: Arc::default(),
             damaged: Arc::default(),
             early_checksums: Arc::default(),
+            crowded_logs: Arc::default(),
             returnable: Arc::default(),
         };
         let mut first_sequence = 0;
@@ -161,7 +162,7 @@ impl Node {
     }
 
     pub(crate) async fn upload(&self, path: &str, bytes: &Bytes, mtime: Option<i64>, bin: BinPolicy) {
-        let (content, blob) = self.store.small_content(bytes.to_vec()).unwrap();
+        let (content, blob) = self.store.hashed_content(bytes.clone()).await.unwrap();
         let file = NewFile {
             path: TreePath::from_walk(path),
             content,

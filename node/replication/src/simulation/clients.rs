@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use filegrid_base::clock;
 use filegrid_base::uring::AlignedBuf;
 use filegrid_store::disk::sim::Random;
+use filegrid_store::limits::INLINE_MAX_BYTES;
 use filegrid_store::{FileChunk, StoreError, content_of};
 use filegrid_test_history::{Access, History, MISSING};
 use filegrid_tree::{AssociationId, Command, NewFile, Precondition, Protocol, TreeError, TreePath};
@@ -53,7 +54,10 @@ pub(super) struct Clients {
 /// Returns the bytes of the file with a value.
 fn content(value: u64) -> Vec<u8> {
     let mut random = Random::new(value);
-    let length = usize::try_from(random.below(6000)).unwrap();
+    let mut length = usize::try_from(random.below(6000)).unwrap();
+    if world().has_pictures && value % 8 == 1 {
+        length += INLINE_MAX_BYTES;
+    }
     [value.to_le_bytes().to_vec(), random.bytes(length)].concat()
 }
 
@@ -90,7 +94,7 @@ impl Clients {
             }
             let (node, clients) = (choose(&nodes), Rc::clone(&self));
             let index = usize::try_from(node).unwrap() - 1;
-            let max_count = WAITING_MAX_COUNT * if world().has_long_batches { 4 } else { 1 };
+            let max_count = WAITING_MAX_COUNT * if world().has_pictures { 4 } else { 1 };
             if self.waiting[index].get() < max_count {
                 self.waiting[index].update(|count| count + 1);
                 spawn_local(async move {
@@ -194,7 +198,7 @@ pub(super) async fn upload(service: &Service, path: TreePath, value: u64) -> Res
         delay(pause_ms).await;
         (content_of(extent, None), None, Some(pins))
     } else {
-        let (content, inline) = store.small_content(bytes)?;
+        let (content, inline) = store.hashed_content(bytes.into()).await?;
         (content, inline, None)
     };
     let file = NewFile {

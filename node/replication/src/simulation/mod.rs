@@ -48,8 +48,8 @@ use crate::rules::Rule;
 /// Unix time in milliseconds at which each run begins.
 const BEGIN_MS: i64 = 1_800_000_000_000;
 
-/// Seed from which runs [have long batches](World::has_long_batches).
-const FIRST_SEED_WITH_LONG_BATCHES: u64 = 1 << 32;
+/// Seed from which runs [have pictures](World::has_pictures).
+const FIRST_SEED_WITH_PICTURES: u64 = 1 << 32;
 
 /// Plays a seed. Returns its trace, with the promise that it has broken.
 fn play(seed: u64, mistake: Option<Mistake>, faults: &[Fault]) -> (Vec<String>, Result<(), String>) {
@@ -102,10 +102,10 @@ fn groups_lose_nothing_and_answer_in_time() {
 
 #[test]
 #[ignore = "slow"]
-fn long_batches_survive_failovers_and_power_cuts() {
+fn pictures_and_long_batches_survive_failovers_and_power_cuts() {
     play_all(seeds(2), |seed| {
         assert_survives(
-            FIRST_SEED_WITH_LONG_BATCHES | seed,
+            FIRST_SEED_WITH_PICTURES | seed,
             &[Fault::Blackout, Fault::Kill, Fault::Isolation],
         );
     });

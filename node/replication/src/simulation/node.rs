@@ -39,8 +39,10 @@ const LOG_OPTIONS: LogOptions = LogOptions {
     in_flight: 2,
     durability: Durability::Commit,
 };
-/// With these options, a few waiting uploads begin a long batch.
-const LONG_BATCH_OPTIONS: LogOptions = LogOptions {
+/// A picture fits into a segment, and a few waiting uploads begin a long batch.
+const PICTURE_LOG_OPTIONS: LogOptions = LogOptions {
+    segment_bytes: 512 << 10,
+    first_segment_bytes: 512 << 10,
     batch_bytes: 4 << 10,
     in_flight: 1,
     ..LOG_OPTIONS
@@ -156,6 +158,7 @@ async fn open(host: u64, term: &Term) -> Result<(Service, Rc<Committer>, Shared)
         remote: Arc::default(),
         damaged: Arc::default(),
         early_checksums: Arc::default(),
+        crowded_logs: Arc::default(),
         returnable: Arc::default(),
     };
     let (disk, spawn) = (term.shard_disk(Rc::clone(&local)), Rc::new(uring::spawn) as Spawn);
@@ -167,8 +170,8 @@ async fn open(host: u64, term: &Term) -> Result<(Service, Rc<Committer>, Shared)
         starts: shared.state.starts,
         ids: shared.ids(0),
         directory: log_directory(data, 0),
-        options: if world().has_long_batches {
-            LONG_BATCH_OPTIONS
+        options: if world().has_pictures {
+            PICTURE_LOG_OPTIONS
         } else {
             LOG_OPTIONS
         },

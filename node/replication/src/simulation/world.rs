@@ -167,8 +167,8 @@ pub(crate) struct World {
     pub trap: Cell<Option<Trap>>,
     /// True once bytes or rows were damaged on purpose.
     pub has_damage: Cell<bool>,
-    /// True if many clients upload at once, so that batches of the log wait and grow.
-    pub has_long_batches: bool,
+    /// True if many clients upload at once, and some of their files are pictures in the log.
+    pub has_pictures: bool,
     pub member: SimulatedMember,
     /// Time of each node's last request for the overview.
     pub seen: RefCell<BTreeMap<u64, Instant>>,
@@ -238,7 +238,7 @@ impl World {
             running: Cell::new(0),
             cuts: RefCell::default(),
             trap: Cell::new(None),
-            has_long_batches: seed >= super::FIRST_SEED_WITH_LONG_BATCHES,
+            has_pictures: seed >= super::FIRST_SEED_WITH_PICTURES,
             has_damage: Cell::new(false),
             member: SimulatedMember(Arc::new(
                 MetadataStore::open(&directory.path().join("member")).unwrap(),

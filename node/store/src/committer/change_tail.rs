@@ -220,6 +220,12 @@ impl Committer {
         shipped.map_or(0, |shipped| self.log.bytes_after(shipped))
     }
 
+    /// Returns the length of the changes that wait in memory to be shipped.
+    #[must_use]
+    pub fn tail_bytes(&self) -> usize {
+        self.shipping.tail.borrow().bytes
+    }
+
     /// Waits until a change after a sequence is applied.
     pub async fn wait_applied_behind(&self, sequence: u64) {
         let behind = || (self.shipping.progress.applied() > sequence).then_some(());

@@ -16,6 +16,7 @@ use super::copy::CopyPin;
 use super::queue::Queued;
 use super::recovery::latest_version;
 use super::{ChangeId, ChangeSource, Committer, InlineBlob, StagedBlob, Submission};
+use crate::limits::INLINE_MAX_BYTES;
 use crate::log::{NewRecord, RecordKind, RecordLocation, WritePriority};
 use crate::pins::{PinSet, Pinned};
 use crate::resumable::ResumableChange;
@@ -142,6 +143,13 @@ impl Committer {
             inline_blobs,
             pins,
         } = submission;
+        // A budget counts a picture only until it is appended. Small changes overtake those that wait here.
+        if inline_blobs
+            .iter()
+            .any(|blob| blob.bytes.len() > INLINE_MAX_BYTES)
+        {
+            self.log.wait_for_room().await?;
+        }
         let mut pins = ChangePins {
             staged,
             _large: pins,

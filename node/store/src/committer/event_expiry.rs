@@ -64,7 +64,7 @@ impl Committer {
     /// # Errors
     ///
     /// The tree cannot be read, or not written, which fences the log.
-    pub fn tidy_events(
+    pub async fn tidy_events(
         &self,
         association: AssociationId,
         retention: &EventRetention,
@@ -72,8 +72,8 @@ impl Committer {
         if !self.owns(association) {
             return Ok(false);
         }
-        let (view, mut rows) = (self.rows.snapshot(), KvBatch::default());
-        let view = view.as_ref();
+        let (snapshot, mut rows) = (self.rows.snapshot(), KvBatch::default());
+        let view = snapshot.as_ref();
         let has_consumers = view.get(&keys::stores_events(association), &mut |_| {})?;
         let consumers = if has_consumers {
             retention.consumers
@@ -107,9 +107,28 @@ impl Committer {
                 .earliest_ms()
                 .min(consumers.until.earliest_ms())
                 .max(retention.now_ms - DAY_MS);
+            let mut due = Vec::new();
             for (stream, extent) in streams {
                 if is_due(view, (stream, &extent), due_ms)? {
-                    pack(view, stream, extent, &mut rows)?;
+                    due.push((stream, extent));
+                }
+            }
+            if due.is_empty() {
+                return Ok(false);
+            }
+            let streams = due.clone();
+            rows = uring::compute(move || {
+                for (stream, extent) in streams {
+                    pack(snapshot.as_ref(), stream, extent, &mut rows)?;
+                }
+                Ok::<_, StoreError>(rows)
+            })
+            .await?;
+            // Meanwhile the association may have begun to move, or another task may have removed its events.
+            for (stream, before) in due {
+                let now = stream.extent(self.rows.snapshot().as_ref())?;
+                if !self.owns(association) || now.encode() != before.encode() || now.last < before.last {
+                    return Ok(true);
                 }
             }
         }
@@ -201,7 +220,7 @@ impl Committer {
             history: EventLimit::NOTHING,
             consumers: EventLimit::NOTHING,
         };
-        while self.tidy_events(association, &nothing)? {
+        while self.tidy_events(association, &nothing).await? {
             uring::yield_now().await;
         }
         // Nobody would remove the events again that a crash brings back.

@@ -124,7 +124,9 @@ impl Committer {
                 }
                 _ => {
                     self.all_pins.forget_writes(blob);
-                    directories.remove_if_empty(self.disk.as_ref(), &blobs, directory_of(self.number, blob));
+                    directories
+                        .remove_if_empty(self.disk.as_ref(), &blobs, directory_of(self.number, blob))
+                        .await;
                 }
             }
         }

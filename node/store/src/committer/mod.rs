@@ -43,6 +43,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use filegrid_tree::{
     AssociationId, BinPolicy, BlobId, Condition, FileDigests, IdGenerator, Origin, Overlay, Protocol,
     PurgeCursor,
@@ -96,8 +97,8 @@ pub use self::upload_resource::{UploadCommand, UploadOp, UploadReply};
 pub struct InlineBlob {
     /// ID of the blob, as in the extents of the change.
     pub id: BlobId,
-    /// Content, at most [`crate::limits::INLINE_MAX_BYTES`].
-    pub bytes: Vec<u8>,
+    /// Content, at most [`crate::limits::PICTURE_MAX_BYTES`].
+    pub bytes: Bytes,
 }
 
 impl InlineBlob {

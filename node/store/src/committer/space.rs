@@ -49,6 +49,16 @@ impl Committer {
         (self.live.borrow().values().sum(), self.log.unwritten_bytes())
     }
 
+    pub(crate) fn full_segments_count(&self) -> u64 {
+        let mut count = 0;
+        self.log.each_sealed(&mut |_| count += 1);
+        count
+    }
+
+    pub(crate) fn is_space_short(&self) -> bool {
+        self.log.is_space_short()
+    }
+
     /// Returns all space that nobody needs while `is_short` is true: the disk nears its low-water mark.
     pub fn set_space_short(&self, is_short: bool) {
         if is_short != self.log.is_space_short() {

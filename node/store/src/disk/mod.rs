@@ -100,9 +100,9 @@ pub trait Disk {
     /// Returns the space of the filesystem of a path.
     fn space<'a>(&'a self, path: &'a Path) -> Fut<'a, io::Result<DiskSpace>>;
 
-    /// Removes a directory if it is empty, and returns true then. Blocks. The default keeps it.
-    fn remove_empty_dir(&self, _path: &Path) -> bool {
-        false
+    /// Removes a directory if it is empty, and returns true then. The default keeps it.
+    fn remove_empty_dir<'a>(&'a self, _path: &'a Path) -> Fut<'a, bool> {
+        Box::pin(async { false })
     }
 
     /// Returns true if other nodes have replicas, in sync or not.

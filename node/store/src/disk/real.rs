@@ -11,10 +11,16 @@ use std::time::{Duration, Instant};
 
 use filegrid_base::clock;
 use filegrid_base::uring::{self, AlignedBuf};
-use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat2};
+use rustix::fs::{
+    AtFlags, CWD, Mode, OFlags, ResolveFlags, StatxFlags, Timespec, Timestamps, UTIME_NOW, futimens, openat2,
+    statx,
+};
 
 use super::ballast::{self, Ballast};
 use super::{Access, DirEntry, Disk, DiskFile, DiskSpace, Fut, OpenHow, btrfs};
+
+/// Time after the beginning of a finished write in which the next one goes straight to the ring.
+const INODE_WARM_TIME: Duration = Duration::from_millis(5);
 
 thread_local! {
     /// Number of the unfinished changes of this shard, and the time since which none has ended.
@@ -78,7 +84,9 @@ impl Disk for RealDisk {
                 let path = path.to_owned();
                 change(move || open(&path, how)).await?
             };
-            Ok(Rc::new(RealFile(uring::File::from_std(file)?)) as Rc<dyn DiskFile>)
+            let warm_until = how.dsync.then(|| Cell::new(clock::monotonic()));
+            let file = uring::File::from_std(file)?;
+            Ok(Rc::new(RealFile { file, warm_until }) as Rc<dyn DiskFile>)
         })
     }
 
@@ -107,8 +115,9 @@ impl Disk for RealDisk {
         Box::pin(uring::unlink(path.to_owned()))
     }
 
-    fn remove_empty_dir(&self, path: &Path) -> bool {
-        std::fs::remove_dir(path).is_ok()
+    fn remove_empty_dir<'a>(&'a self, path: &'a Path) -> Fut<'a, bool> {
+        let path = path.to_owned();
+        Box::pin(async { change(move || std::fs::remove_dir(path)).await.is_ok() })
     }
 
     fn list<'a>(&'a self, path: &'a Path) -> Fut<'a, io::Result<Vec<DirEntry>>> {
@@ -193,13 +202,43 @@ pub fn allocate(file: BorrowedFd<'_>, offset: u64, length: u64) -> io::Result<()
     }
 }
 
-struct RealFile(uring::File);
+struct RealFile {
+    file: uring::File,
+    /// For a segment of the log, the time until which a write finds its inode ready.
+    warm_until: Option<Cell<Instant>>,
+}
+
+impl RealFile {
+    /// Updates the time of a segment on a thread, unless a recent write was quick.
+    ///
+    /// The kernel would do that while the shard submits the write, and may have to read the inode or wait for the
+    /// journal of the filesystem first.
+    async fn warm_inode(&self) {
+        if self
+            .warm_until
+            .as_ref()
+            .is_some_and(|until| until.get() < clock::monotonic())
+        {
+            let file = Arc::clone(self.file.plain());
+            let now = Timespec {
+                tv_sec: 0,
+                tv_nsec: UTIME_NOW,
+            };
+            let times = Timestamps {
+                last_access: now,
+                last_modification: now,
+            };
+            // The write reports a failing disk.
+            let _ = uring::read_blocking(move || Ok(futimens(file, &times)?)).await;
+        }
+    }
+}
 
 impl DiskFile for RealFile {
     fn read_at(&self, mut buffer: AlignedBuf, offset: u64) -> Fut<'_, (io::Result<usize>, AlignedBuf)> {
         Box::pin(async move {
             let wanted = buffer.len();
-            let (read, back) = self.0.read_at(buffer, offset).await;
+            let (read, back) = self.file.read_at(buffer, offset).await;
             buffer = back;
             let mut done = match read {
                 Ok(read) => read,
@@ -210,7 +249,7 @@ impl DiskFile for RealFile {
             while done > 0 && done < wanted {
                 let mut rest = AlignedBuf::with_capacity(wanted - done);
                 rest.resize_zeroed(wanted - done);
-                let (read, rest) = self.0.read_at(rest, offset + done as u64).await;
+                let (read, rest) = self.file.read_at(rest, offset + done as u64).await;
                 match read {
                     Ok(0) => break,
                     Ok(read) => {
@@ -231,7 +270,12 @@ impl DiskFile for RealFile {
     fn write_at(&self, mut buffer: AlignedBuf, offset: u64) -> Fut<'_, (io::Result<()>, AlignedBuf)> {
         Box::pin(async move {
             let wanted = buffer.len();
-            let (written, back) = self.0.write_at(buffer, offset).await;
+            self.warm_inode().await;
+            let begun = clock::monotonic();
+            let (written, back) = self.file.write_at(buffer, offset).await;
+            if let Some(until) = &self.warm_until {
+                until.set(begun + INODE_WARM_TIME);
+            }
             buffer = back;
             match written {
                 Ok(written) if written == wanted => (Ok(()), buffer),
@@ -245,34 +289,36 @@ impl DiskFile for RealFile {
     fn sync_data(&self) -> Fut<'_, io::Result<()>> {
         Box::pin(async move {
             let _pending = Pending::begin();
-            self.0.sync_data().await
+            self.file.sync_data().await
         })
     }
 
     fn allocate(&self, offset: u64, length: u64) -> Fut<'_, io::Result<()>> {
-        let file = Arc::clone(self.0.plain());
+        let file = Arc::clone(self.file.plain());
         Box::pin(change(move || allocate(file.as_fd(), offset, length)))
     }
 
     fn is_removed(&self) -> bool {
-        rustix::fs::fstat(&self.0).is_ok_and(|status| status.st_nlink == 0)
+        // After a query of the times, as by `fstat`, Linux 6.13 and later journal a new time for the next write.
+        statx(&self.file, "", AtFlags::EMPTY_PATH, StatxFlags::NLINK)
+            .is_ok_and(|status| status.stx_nlink == 0)
     }
 
     fn truncate(&self, length: u64) -> Fut<'_, io::Result<()>> {
-        let file = Arc::clone(self.0.plain());
+        let file = Arc::clone(self.file.plain());
         Box::pin(change(move || file.set_len(length)))
     }
 
     fn try_read_cached(&self, buffer: &mut [u8], offset: u64) -> Option<usize> {
         let mut parts = [io::IoSliceMut::new(buffer)];
-        rustix::io::preadv2(&self.0, &mut parts, offset, rustix::io::ReadWriteFlags::NOWAIT).ok()
+        rustix::io::preadv2(&self.file, &mut parts, offset, rustix::io::ReadWriteFlags::NOWAIT).ok()
     }
 
     fn descriptor(&self) -> Option<BorrowedFd<'_>> {
-        Some(self.0.as_fd())
+        Some(self.file.as_fd())
     }
 
     fn size(&self) -> io::Result<u64> {
-        Ok(self.0.plain().metadata()?.len())
+        Ok(self.file.plain().metadata()?.len())
     }
 }

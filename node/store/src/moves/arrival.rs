@@ -193,7 +193,13 @@ impl Store {
                 is_inline: true,
             };
             rows.insert(key(id), Some(arrived.encode()));
-            blobs.insert(key(id), InlineBlob { id, bytes });
+            blobs.insert(
+                key(id),
+                InlineBlob {
+                    id,
+                    bytes: bytes.into(),
+                },
+            );
         }
         turn.write(rows, blobs).await
     }
@@ -227,7 +233,13 @@ impl Store {
                 _ => BlobWriter::create(files, (log, &blobs), blob, pin).await?,
             }
         } else {
-            BlobWriter::resume(files, &blobs, (blob, before.length), pin).await?
+            let stored = filegrid_tree::Extent {
+                blob,
+                offset: 0,
+                length: before.length,
+                crc32: before.crc32,
+            };
+            BlobWriter::resume(files, &blobs, &stored, pin).await?
         };
         writer.forgo_checksum();
         writer.announce(part.bytes.len() as u64);

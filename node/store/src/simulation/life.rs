@@ -103,6 +103,7 @@ impl Life {
             remote: Arc::default(),
             damaged: Arc::default(),
             early_checksums: Arc::default(),
+            crowded_logs: Arc::default(),
             returnable: Arc::default(),
         };
         let (mut stores, mut committers) = (Vec::new(), Vec::new());

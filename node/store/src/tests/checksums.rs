@@ -2,7 +2,8 @@
 
 use std::cell::Cell;
 
-use filegrid_tree::{AssociationId, Command, Protocol, Row, TreePath, lookup};
+use filegrid_base::uring::AlignedBuf;
+use filegrid_tree::{AssociationId, Command, Extent, NewFile, Precondition, Protocol, Row, TreePath, lookup};
 use futures::future::join;
 
 use super::client::publish;
@@ -12,7 +13,7 @@ use crate::kv::MemoryStore;
 use crate::limits::CHECKSUM_TURN_BYTES;
 use crate::scrub::{Scrub, ScrubStep};
 use crate::simulation::life::{LOGS, Life, association};
-use crate::{ChecksumJob, Store, log_of, sha256_of};
+use crate::{ChecksumJob, Store, content_of, log_of, sha256_of};
 
 fn path(text: &str) -> TreePath {
     TreePath::parse(text).unwrap()
@@ -25,6 +26,12 @@ fn upload(life: &mut Life, key: AssociationId, name: &str, size: usize) -> [u8; 
     life.pool
         .run_until(publish(&store, key, &[(name, body)]))
         .unwrap();
+    // As after a restart, the job must read the file.
+    store
+        .0
+        .shared
+        .early_checksums
+        .take(&store.open(key, &path(name)).unwrap().row.extents[0]);
     sha256
 }
 
@@ -102,21 +109,60 @@ fn a_large_file_does_not_delay_the_checksum_of_another_association() {
     );
 }
 
+/// Writes parts of a blob at their offsets, as a resumable upload does, and lets the job hash it.
+///
+/// Returns the number of the job's disk operations.
+fn hash_parts(parts: &[(usize, &[u8])]) -> u64 {
+    let (disk, key) = (SimDisk::new(1, Faults::default()), association(0));
+    let mut life = Life::open(&disk, &MemoryStore::default()).unwrap();
+    let (store, mut all) = (life.store_of(key).clone(), Vec::new());
+    life.pool.run_until(async {
+        let (empty, _pin) = store.blob_writer(key).await.unwrap().finish().await.unwrap();
+        let extent_of = |bytes: &[u8]| Extent {
+            length: bytes.len() as u64,
+            crc32: crc32fast::hash(bytes),
+            ..empty
+        };
+        for (offset, bytes) in parts {
+            all.truncate(*offset);
+            let mut writer = store.continue_blob(key, &extent_of(&all)).await.unwrap();
+            let mut buffer = AlignedBuf::with_capacity(bytes.len());
+            buffer.append(bytes);
+            writer.write(buffer).await.unwrap();
+            writer.finish().await.unwrap();
+            all.extend_from_slice(bytes);
+        }
+        let file = NewFile {
+            path: path("/a"),
+            content: content_of(extent_of(&all), None),
+            base: Precondition::Any,
+            mtime: None,
+        };
+        let publish = Command::Publish {
+            files: vec![file],
+            make_parents: false,
+        };
+        store
+            .commit(key, Protocol::Api, publish, Vec::new(), Vec::new())
+            .await
+            .unwrap();
+    });
+    life.pool.run_until_stalled();
+    let before = disk.operations();
+    life.pool
+        .run_until(store.hash_some_files(&mut ChecksumJob::default()))
+        .unwrap();
+    assert_eq!(checksum(&store, key, "/a"), Some(sha256_of(&all)));
+    disk.operations() - before
+}
+
 #[test]
-fn uploads_hash_their_own_bytes_only_while_that_is_demanded() {
-    let mut life = Life::open(&SimDisk::new(1, Faults::default()), &MemoryStore::default()).unwrap();
-    let (key, bytes) = (association(0), vec![7; 100_000]);
-    let store = life.store_of(key).clone();
-    let sha256_at_upload = || store.small_content(bytes.clone()).unwrap().0.sha256;
-    let demand = store.demand_checksums();
-    assert_eq!(sha256_at_upload(), Some(sha256_of(&bytes)));
-    let expected = upload(&mut life, key, "/large", 5_000_001);
-    drop(demand);
-    assert_eq!(sha256_at_upload(), None);
-    assert!(
-        life.pool
-            .run_until(store.hash_some_files(&mut ChecksumJob::default()))
-            .unwrap()
+fn a_blob_is_read_back_only_if_some_of_its_bytes_were_replaced() {
+    let (first, second) = ((0, &[1; 8192][..]), (8192, &[2; 4096][..]));
+    assert_eq!(
+        hash_parts(&[first, second, (12_288, &[3; 5])]),
+        1,
+        "the commit is the only operation"
     );
-    assert_eq!(checksum(&store, key, "/large"), Some(expected));
+    assert!(hash_parts(&[first, second, (8192, &[3; 4096])]) > 1);
 }

@@ -329,7 +329,7 @@ pub(super) async fn store_body(
         let id = store.blob_id()?;
         let blob = InlineBlob {
             id,
-            bytes: body.bytes.clone(),
+            bytes: body.bytes.clone().into(),
         };
         if stage {
             blobs.staged.push(store.stage(association, blob).await?);

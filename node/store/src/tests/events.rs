@@ -174,7 +174,10 @@ pub(super) fn tidy(committer: &Committer, association: AssociationId, max_bytes:
         history: limit,
         consumers: limit,
     };
-    while committer.tidy_events(association, &retention).unwrap() {}
+    while futures::FutureExt::now_or_never(committer.tidy_events(association, &retention))
+        .unwrap()
+        .unwrap()
+    {}
 }
 
 fn row_key(association: AssociationId, number: u8) -> Vec<u8> {

@@ -1,4 +1,4 @@
-//! Tests that small uploads share the flushes of the log, and survive power cuts in its long batches.
+//! Tests that pictures share the flushes of the log, and survive power cuts in its long batches.
 
 use filegrid_tree::{Command, NewFile, Precondition, Protocol, TreePath};
 use futures::future::join_all;
@@ -6,16 +6,16 @@ use futures::future::join_all;
 use super::reader::read;
 use crate::disk::sim::{Faults, Random, SimDisk};
 use crate::kv::MemoryStore;
-use crate::limits::BATCH_TARGET_BYTES;
+use crate::limits::{BATCH_TARGET_BYTES, INLINE_MAX_BYTES, PICTURE_MAX_BYTES};
 use crate::log::LogOptions;
 use crate::simulation::life::{Life, OPTIONS, association};
 
-const PICTURE_BYTES: usize = 100_000;
+const PICTURE_BYTES: usize = 300_000;
 
 fn open(disk: &SimDisk, rows: &MemoryStore) -> Life {
     let options = LogOptions {
-        segment_bytes: 5 << 20,
-        first_segment_bytes: 5 << 20,
+        segment_bytes: 8 << 20,
+        first_segment_bytes: 8 << 20,
         batch_bytes: BATCH_TARGET_BYTES,
         ready_segments: 0,
         ..OPTIONS
@@ -59,7 +59,7 @@ fn upload(life: &mut Life, count: u64, length: usize) -> Vec<bool> {
 #[test]
 fn waiting_uploads_share_their_flushes() {
     // Four short batches keep the disk busy, and the other uploads fit into two long ones.
-    for (count, length, flushes) in [(1, PICTURE_BYTES, 1), (48, PICTURE_BYTES, 6)] {
+    for (count, length, flushes) in [(1, PICTURE_BYTES, 1), (16, PICTURE_BYTES, 6), (48, 100_000, 6)] {
         let disk = SimDisk::new(1, Faults::default());
         let mut life = open(&disk, &MemoryStore::default());
         let before = disk.operations();
@@ -78,7 +78,7 @@ fn a_power_cut_leaves_pictures_whole_or_unacknowledged() {
             crash_at: Some(1 + seed % 7),
             ..Faults::default()
         });
-        let acknowledged = upload(&mut life, 48, PICTURE_BYTES);
+        let acknowledged = upload(&mut life, 24, PICTURE_BYTES);
         drop(life);
         let mut life = open(&disk.power_cycle(Faults::default()), &MemoryStore::default());
         let store = life.store_of(association(0)).clone();
@@ -92,4 +92,23 @@ fn a_power_cut_leaves_pictures_whole_or_unacknowledged() {
             assert!(is_right, "seed {seed}, picture {number}");
         }
     }
+}
+
+#[test]
+fn a_crowded_log_takes_no_pictures() {
+    let mut life = open(&SimDisk::new(1, Faults::default()), &MemoryStore::default());
+    let store = life.store_of(association(0)).clone();
+    let committer = store.committer_of(association(0)).unwrap();
+    let logged_max_bytes = || {
+        store.check_room_for_pictures(&committer, 8 << 20);
+        store.logged_max_bytes(association(0))
+    };
+    committer.enable_shipping();
+    assert_eq!(logged_max_bytes(), PICTURE_MAX_BYTES);
+    upload(&mut life, 4, PICTURE_BYTES);
+    assert_eq!(logged_max_bytes(), INLINE_MAX_BYTES);
+    committer.set_shipped(committer.progress().applied(), None);
+    assert_eq!(logged_max_bytes(), PICTURE_MAX_BYTES);
+    committer.set_space_short(true);
+    assert_eq!(logged_max_bytes(), INLINE_MAX_BYTES);
 }

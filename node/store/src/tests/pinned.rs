@@ -34,7 +34,7 @@ fn a_staged_blob_is_kept_for_a_change_that_nobody_waits_for() {
     let id = store.blob_id().unwrap();
     let blob = InlineBlob {
         id,
-        bytes: body.bytes.clone(),
+        bytes: body.bytes.clone().into(),
     };
     let staged = life.pool.run_until(store.stage(key, blob)).unwrap();
     // Fill its segment with files that are deleted again, so that only the pin keeps it.

@@ -175,7 +175,7 @@ fn a_log_that_went_on_without_changes_is_followed_from_where_it_is_kept() {
     for _ in 0..100 {
         let blob = InlineBlob {
             id: store.blob_id().unwrap(),
-            bytes: random.bytes(10_000),
+            bytes: random.bytes(10_000).into(),
         };
         drop(life.pool.run_until(store.stage(association(LOG), blob)).unwrap());
         life.pool.run_until_stalled();

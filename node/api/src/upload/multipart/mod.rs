@@ -17,7 +17,7 @@ use filegrid_tree::{FileContent, TreePath};
 
 use self::part::{OpenPart, PartContent};
 use self::receive_buffer::ReceiveBuffer;
-use crate::limits::{FIELD_NAME_MAX_BYTES, PARTS_MAX_COUNT};
+use crate::limits::{FIELD_NAME_MAX_BYTES, FORM_PICTURES_MAX_BYTES, PARTS_MAX_COUNT};
 use crate::request::path_lists::PathMemory;
 
 /// Memory of a file without its names: its entry in a list that grows, its extent and its blob.
@@ -108,7 +108,7 @@ impl MultipartUpload {
                 ParserEvent::PartStart { consumed, head } => {
                     buffer.skip(consumed);
                     exchange.show_file(head.filename.as_deref().unwrap_or_default());
-                    open = Some(self.begin(head)?);
+                    open = Some(self.begin(head, exchange.body_remaining())?);
                     if !self.files.is_empty() {
                         files.pace().await?;
                     }
@@ -137,7 +137,7 @@ impl MultipartUpload {
         }
     }
 
-    fn begin(&self, head: PartHead) -> Result<OpenPart, Error> {
+    fn begin(&self, head: PartHead, remaining: Option<u64>) -> Result<OpenPart, Error> {
         if head.field.len() > FIELD_NAME_MAX_BYTES {
             return Err(Error::BadRequest(format!(
                 "the name of a form field is longer than {} bytes",
@@ -152,7 +152,9 @@ impl MultipartUpload {
                 );
             }
             path_below(&head)?;
-            return Ok(OpenPart::file(head, self.is_stored));
+            let may_be_picture =
+                !self.files.is_empty() || remaining.is_none_or(|bytes| bytes <= FORM_PICTURES_MAX_BYTES);
+            return Ok(OpenPart::file(head, self.is_stored, may_be_picture));
         }
         match head.field.to_ascii_lowercase().as_str() {
             "meta" if self.meta.is_none() => Ok(OpenPart::meta(head)),

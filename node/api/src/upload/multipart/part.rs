@@ -2,6 +2,7 @@
 
 use filegrid_base::error::Error;
 use filegrid_base::error_code::ErrorCode;
+use filegrid_base::limits::BLOCK_BYTES;
 use filegrid_base::metrics;
 use filegrid_base::uring::AlignedBuf;
 use filegrid_files::limits::BUFFER_MIN_BYTES;
@@ -30,6 +31,8 @@ enum Target {
 pub(super) struct OpenPart {
     head: PartHead,
     target: Target,
+    /// True if the file may stay in memory up to the length of a picture.
+    may_be_picture: bool,
 }
 
 /// Content of a complete part.
@@ -42,8 +45,9 @@ pub(super) enum PartContent {
 }
 
 impl OpenPart {
-    pub(super) fn file(head: PartHead, is_stored: bool) -> Self {
+    pub(super) fn file(head: PartHead, is_stored: bool, may_be_picture: bool) -> Self {
         Self {
+            may_be_picture,
             head,
             target: if is_stored {
                 Target::Gathered(Vec::new())
@@ -57,6 +61,7 @@ impl OpenPart {
         Self {
             head,
             target: Target::Meta(Vec::new()),
+            may_be_picture: false,
         }
     }
 
@@ -65,6 +70,7 @@ impl OpenPart {
         Self {
             head,
             target: Target::Nowhere,
+            may_be_picture: false,
         }
     }
 
@@ -98,7 +104,16 @@ impl OpenPart {
     ) -> Result<(), Error> {
         let max_bytes = match &self.target {
             Target::Gathered(gathered) if gathered.len() + bytes > BUFFER_MIN_BYTES => {
-                memory.fit(INLINE_MAX_BYTES)
+                let is_picture = self.may_be_picture && gathered.len() + bytes > INLINE_MAX_BYTES;
+                let wanted = if is_picture {
+                    batch.logged_max_bytes()
+                } else {
+                    INLINE_MAX_BYTES
+                };
+                // The budget or the log may grant less than the file has already.
+                memory
+                    .fit(wanted)
+                    .max(gathered.len().next_multiple_of(BLOCK_BYTES))
             }
             _ => BUFFER_MIN_BYTES,
         };
@@ -126,7 +141,7 @@ impl OpenPart {
                     let wanted = if ends_here {
                         gathered.len() + bytes
                     } else {
-                        INLINE_MAX_BYTES
+                        max_bytes.max(INLINE_MAX_BYTES)
                     };
                     gathered.reserve_exact(wanted - gathered.len());
                 }
@@ -147,6 +162,7 @@ impl OpenPart {
                     .payload_copied
                     .add((max_bytes + bytes - taken) as u64);
                 writer.write(first).await?;
+                memory.fit(max_bytes.min(INLINE_MAX_BYTES));
                 self.target = Target::Large(writer);
                 Ok(())
             }

@@ -168,7 +168,7 @@ impl Disk for Sick<SimDisk> {
         self.inner.space(path)
     }
 
-    fn remove_empty_dir(&self, path: &Path) -> bool {
+    fn remove_empty_dir<'a>(&'a self, path: &'a Path) -> Fut<'a, bool> {
         self.inner.remove_empty_dir(path)
     }
 }
