@@ -8,8 +8,7 @@ use std::sync::{Arc, OnceLock, mpsc};
 use std::time::Duration;
 
 use filegrid_harness::process::{assert_success, run};
-use filegrid_harness::{Server, blobs, poll, random_bytes};
-use serde_json::json;
+use filegrid_harness::{Server, blobs, random_bytes};
 use tempfile::TempDir;
 
 // Operations of `linux/fuse.h`.
@@ -142,8 +141,6 @@ fn a_download_that_waits_for_the_disk_blocks_no_shard() {
     let cold = random_bytes(6 << 20, 1);
     server.put("/cold", &cold);
     server.put("/warm", b"1");
-    // The job that computes the checksum would bring the path into the cache.
-    poll(|| server.call("/api/list/entries", json!({}))["items"][0]["checksum"] != "");
     let blob = blobs(server.data()).remove(0);
     let (_disk, reads) = SlowDisk::cover(blob.ancestors().find(|path| path.ends_with("blobs")).unwrap());
     std::thread::scope(|scope| {
