@@ -31,9 +31,18 @@ impl Kernel {
     /// Returns the widest kernel; `None` if this CPU should hash one content after the other.
     #[must_use]
     pub fn detect() -> Option<Self> {
+        #[cfg(target_arch = "x86_64")]
+        return x86::avx512::kernel().or_else(Self::detect_narrow);
+        #[cfg(not(target_arch = "x86_64"))]
+        None
+    }
+
+    /// Works like [`Kernel::detect`], but without AVX-512, after which some CPUs run all code slower.
+    #[must_use]
+    pub fn detect_narrow() -> Option<Self> {
         // Eight lanes do not outrun the SHA instructions.
         #[cfg(target_arch = "x86_64")]
-        return x86::avx512::kernel().or(x86::avx2::kernel().filter(|_| !is_x86_feature_detected!("sha")));
+        return x86::avx2::kernel().filter(|_| !is_x86_feature_detected!("sha"));
         #[cfg(not(target_arch = "x86_64"))]
         None
     }

@@ -9,12 +9,15 @@ use filegrid_sha256::Kernel;
 use futures::channel::oneshot;
 use parking_lot::Mutex;
 
-use crate::limits::{CHECKSUM_BATCH_MAX_COUNT, CHECKSUM_ON_SHARD_MAX_BYTES};
+use crate::limits::{CHECKSUM_BATCH_MAX_COUNT, CHECKSUM_ON_SHARD_MAX_BYTES, CHECKSUM_ON_SHARD_MAX_COUNT};
 use crate::{Store, sha256_of};
 
 /// Kernel of this CPU, if it has one that works.
-static KERNEL: LazyLock<Option<Kernel>> = LazyLock::new(|| {
-    let kernel = Kernel::detect()?;
+static KERNEL: LazyLock<Option<Kernel>> = LazyLock::new(|| tested(Kernel::detect()?));
+/// Kernel for the shortest files. Hashing is so little of their work that a lower clock rate would lose.
+static NARROW_KERNEL: LazyLock<Option<Kernel>> = LazyLock::new(|| tested(Kernel::detect_narrow()?));
+
+fn tested(kernel: Kernel) -> Option<Kernel> {
     let works = passes_self_test(|contents| kernel.hash(contents), kernel.lanes());
     if !works {
         tracing::warn!(
@@ -22,7 +25,7 @@ static KERNEL: LazyLock<Option<Kernel>> = LazyLock::new(|| {
         );
     }
     works.then_some(kernel)
-});
+}
 
 /// Receives the SHA-256 of a content, unless its shard stops.
 pub type PendingSha256 = oneshot::Receiver<[u8; 32]>;
@@ -62,13 +65,7 @@ impl Store {
 
     fn hash_gathered(&self) {
         let gathered = self.0.unhashed.take();
-        static TUNE: LazyLock<usize> = LazyLock::new(|| {
-            std::env::var("TUNE_COUNT")
-                .ok()
-                .and_then(|n| n.parse().ok())
-                .unwrap_or(CHECKSUM_BATCH_MAX_COUNT)
-        });
-        let are_few = gathered.len() <= *TUNE;
+        let are_few = gathered.len() <= CHECKSUM_ON_SHARD_MAX_COUNT;
         let is_cheap = |(bytes, _): &Unhashed| are_few && bytes.len() <= CHECKSUM_ON_SHARD_MAX_BYTES;
         let (cheap, costly): (Vec<_>, Vec<_>) = gathered.into_iter().partition(is_cheap);
         if !costly.is_empty() {
@@ -87,10 +84,15 @@ impl Store {
 fn hash_batch(mut batch: Vec<Unhashed>) {
     // All lanes take as long as the longest content.
     batch.sort_by_key(|(bytes, _)| bytes.len());
-    let lanes = KERNEL.map_or(1, Kernel::lanes);
     while let Some((first, _)) = batch.first() {
+        let kernel = if first.len() <= CHECKSUM_ON_SHARD_MAX_BYTES {
+            *NARROW_KERNEL
+        } else {
+            *KERNEL
+        };
+        let lanes = kernel.map_or(1, Kernel::lanes);
         let group: Vec<&[u8]> = batch.iter().take(lanes).map(|(bytes, _)| &**bytes).collect();
-        let sums = match KERNEL.filter(|kernel| kernel.is_faster_for(&group)) {
+        let sums = match kernel.filter(|kernel| kernel.is_faster_for(&group)) {
             Some(kernel) => kernel.hash(&group),
             None => vec![sha256_of(first)],
         };
@@ -141,7 +143,7 @@ mod tests {
         let mut random = SmallRng::seed_from_u64(1);
         for count in 0..70 {
             // Similar lengths share the lanes, and these cross the ends of blocks.
-            let shortest = random.gen_range(0..1000) * (count % 3);
+            let shortest = random.gen_range(0..8000) * (count % 3);
             let (mut batch, mut sums) = (Vec::new(), Vec::new());
             for _ in 0..count {
                 let mut content = vec![0; shortest + random.gen_range(0..200)];

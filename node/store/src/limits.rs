@@ -95,6 +95,8 @@ pub(crate) const BLOB_ALLOCATE_MIN_BYTES: u64 = 1 << 20;
 pub(crate) const BLOB_ALLOCATE_MAX_BYTES: u64 = 64 << 20;
 /// Largest file that its shard hashes itself. Waking a computing thread would cost about as much.
 pub(crate) const CHECKSUM_ON_SHARD_MAX_BYTES: usize = 8 << 10;
+/// Number of such files that a shard hashes at once. With more, it is busy and passes them on.
+pub(crate) const CHECKSUM_ON_SHARD_MAX_COUNT: usize = 8;
 /// Small files that are hashed in one batch: enough to find similar lengths for the lanes.
 pub(crate) const CHECKSUM_BATCH_MAX_COUNT: usize = 32;
 /// Bytes of a file that the checksum job and the scrub read at a time.

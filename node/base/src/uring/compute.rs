@@ -11,6 +11,9 @@ use rustix::thread::{sched_getaffinity, sched_setaffinity};
 
 type Work = Box<dyn FnOnce() + Send>;
 
+/// On busy cores the shards go first. They reply sooner, and more files gather for one batch.
+const NICENESS: i32 = 5;
+
 /// It needs no limit: each entry has a caller that waits, with memory from a budget.
 static QUEUE: Mutex<VecDeque<Work>> = Mutex::new(VecDeque::new());
 static HAS_WORK: Condvar = Condvar::new();
@@ -54,6 +57,7 @@ fn start() -> usize {
     let cores = sched_getaffinity(Some(rustix::process::getpid())).ok();
     let run = move || {
         let _ = cores.map(|cores| sched_setaffinity(None, &cores));
+        let _ = rustix::process::nice(NICENESS);
         USES_THREADS.set(true);
         loop {
             next_work()();
