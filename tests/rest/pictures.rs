@@ -140,7 +140,7 @@ fn the_scrub_reports_a_damaged_picture() {
     }
     server.expect_log("its content is damaged");
     server.start_again();
-    server.wait_for_log("its content is damaged");
+    server.wait_for_log("path=\"/picture\" place=");
     poll_eq!(server.metric("filegrid_blobs_damaged_total"), 1.0);
 }
 

@@ -48,7 +48,7 @@ fn unfinished_uploads_outlast_an_archive_and_the_bin() {
     );
     let mut ftp = log_in(&site.server);
     let mut data = ftp.begin("STOR /in/partial");
-    data.write_all(&bytes[..500_000]).unwrap();
+    data.write_all(&bytes[..600_000]).unwrap();
     poll_eq!(blobs(site.server.data()).len(), 2);
     ftp.expect("ABOR", 426);
     ftp.reply();

@@ -7,7 +7,7 @@ use filegrid_base::error::Error;
 use filegrid_base::uring;
 use filegrid_store::scrub::{Scrub, ScrubStep};
 
-use super::{Background, MINUTE, SHORT_PAUSE};
+use super::{Background, MINUTE, SECOND, SHORT_PAUSE};
 use crate::limits::{SCRUB_LOOK_PAUSE_MS, SCRUB_PAUSE_MS};
 
 /// Frees the space of deleted files: removes unused blobs, purges directories and recycles segments.
@@ -22,6 +22,15 @@ pub(super) async fn collect_garbage(shard: &Background) -> Result<(), Error> {
         Ok(done?)
     };
     shard.repeat("garbage collection", SHORT_PAUSE, step).await
+}
+
+/// Returns the memory of cached pictures, of which a few hundred would fill the cache for good.
+pub(super) async fn forget_hot_pictures(shard: &Background) -> Result<(), Error> {
+    let step = async || {
+        shard.store.forget_hot_pictures();
+        Ok(())
+    };
+    shard.repeat("expiry of cached pictures", 20 * SECOND, step).await
 }
 
 /// Claims a further start number for ID generators that run low. Their remaining IDs last for hours.

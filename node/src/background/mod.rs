@@ -101,6 +101,7 @@ impl Background {
         let config = &self.context.config;
         self.spawn(checksums::compute);
         self.spawn(maintenance::recheck);
+        self.spawn(maintenance::forget_hot_pictures);
         // These remove what is old, damaged or unused, which the user of a backup may need.
         if !config.is_passive && !matches!(self.context.role, Role::Front) {
             self.spawn(orphan_gc::collect);

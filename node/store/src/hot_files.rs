@@ -19,6 +19,8 @@ use super::blob_index::BlobLocation;
 use super::file_reader::Located;
 use super::kv::{Moment, RowChanges, RowSlot};
 use super::memory_file::{MemoryFiles, MemoryRange};
+use crate::Store;
+use crate::limits::INLINE_MAX_BYTES;
 
 /// Part of the process's memory that the files of all shards may take.
 const MEMORY_PART: u64 = 64;
@@ -40,6 +42,7 @@ pub(super) struct HotFiles {
     ///
     /// Only the second read of a file puts it into the cache, so files that are read once cost nothing.
     seen: Box<[Cell<u32>]>,
+    has_pictures: Cell<bool>,
     memory_files: Rc<MemoryFiles>,
 }
 
@@ -59,6 +62,10 @@ pub(super) struct HotFile {
 }
 
 impl HotFile {
+    fn is_picture(&self) -> bool {
+        self.row.size > INLINE_MAX_BYTES as u64
+    }
+
     /// Returns the content.
     pub(super) fn bytes(&self) -> io::Result<Bytes> {
         match self.memory_file.get() {
@@ -138,6 +145,7 @@ impl HotFiles {
         Rc::new(Self {
             files: RefCell::new(Cache::with_weighter(files, bytes, FileWeighter)),
             seen: (0..SEEN_FILES_COUNT).map(|_| Cell::new(0)).collect(),
+            has_pictures: Cell::new(false),
             memory_files: Rc::new(MemoryFiles::new(bytes / 2)),
         })
     }
@@ -188,6 +196,19 @@ impl HotFiles {
     }
 }
 
+impl Store {
+    /// Frees the pictures in the cache of this shard. Each one returns with its next read.
+    pub fn forget_hot_pictures(&self) {
+        if self.0.hot_files.has_pictures.take() {
+            self.0
+                .hot_files
+                .files
+                .borrow_mut()
+                .retain(|_, file| !file.is_picture());
+        }
+    }
+}
+
 impl NewHotFile {
     /// Keeps the file with the bytes of its blob.
     pub(super) fn keep(self, blob: &Bytes) {
@@ -210,6 +231,9 @@ impl NewHotFile {
             memory_files: Rc::clone(&self.hot_files.memory_files),
             lookup: self.lookup,
         };
+        if file.is_picture() {
+            self.hot_files.has_pictures.set(true);
+        }
         self.hot_files.files.borrow_mut().insert(self.key, Rc::new(file));
     }
 }

@@ -113,7 +113,7 @@ impl Store {
         {
             metrics::mine().blobs_damaged.add(1);
         }
-        let read = self.report_damage(version, read)?.unwrap_or(0);
+        let read = self.report_damage(version, scrub.at.as_ref(), read)?.unwrap_or(0);
         if read > 0 {
             if let Some((bytes, _)) = reading.extent().filter(|(_, end)| *end == reading.at + read) {
                 if scrub.verified.len() >= KNOWN_CONTENTS_MAX_COUNT {
@@ -129,12 +129,22 @@ impl Store {
     }
 
     /// Logs a damaged file once in each start, and returns `None` for it.
-    fn report_damage<T>(&self, version: u64, read: Result<T, StoreError>) -> Result<Option<T>, StoreError> {
+    fn report_damage<T>(
+        &self,
+        version: u64,
+        file: Option<&(AssociationId, TreePath)>,
+        read: Result<T, StoreError>,
+    ) -> Result<Option<T>, StoreError> {
         let Err(StoreError::Damaged(place)) = read else {
             return read.map(Some);
         };
         if !self.is_unreadable(version) {
-            tracing::error!(place, "cannot read a file: its content is damaged");
+            tracing::error!(
+                association = file.map(|(association, _)| association.to_string()),
+                path = file.map(|(_, path)| path.to_string()),
+                place,
+                "cannot read a file: its content is damaged; restore it from a backup"
+            );
             self.mark_unreadable(version);
         }
         Ok(None)
@@ -147,7 +157,7 @@ impl Store {
         };
         let content = self.read_pinned(association, &file).for_verification();
         let read = self.scrub_content(association, &content).await;
-        self.report_damage(file.row.version, read).map(drop)
+        self.report_damage(file.row.version, None, read).map(drop)
     }
 
     /// Verifies all large blobs of a reader that was made [for that](FileReader::for_verification).

@@ -255,7 +255,7 @@ fn links_locks_and_unfinished_uploads_continue() {
     assert_eq!(tus::append(first, &upload, 0, &bytes[..1_000_001]).status, 204);
     let mut idle = Ftp::login(first);
     let mut data = idle.begin("STOR partial");
-    std::io::Write::write_all(&mut data, &bytes[..500_000]).unwrap();
+    std::io::Write::write_all(&mut data, &bytes[..600_000]).unwrap();
     poll_eq!(cluster.own_blobs(0).len(), 2);
     idle.expect("ABOR", 426);
     idle.reply();

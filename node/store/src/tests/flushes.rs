@@ -112,3 +112,20 @@ fn a_crowded_log_takes_no_pictures() {
     committer.set_space_short(true);
     assert_eq!(logged_max_bytes(), INLINE_MAX_BYTES);
 }
+
+#[test]
+fn a_forgotten_picture_returns_to_memory_with_its_next_read() {
+    let mut life = open(&SimDisk::new(1, Faults::default()), &MemoryStore::default());
+    upload(&mut life, 1, PICTURE_BYTES);
+    let store = life.store_of(association(0)).clone();
+    let mut reads_from_memory = |()| {
+        let file = store
+            .open_to_read(association(0), &TreePath::parse("/0").unwrap())
+            .unwrap();
+        life.pool.run_until(file.content.read_chunk(0, 1)).unwrap();
+        file.content.memory_file(0..1).is_some()
+    };
+    assert_eq!([(); 3].map(&mut reads_from_memory), [false, false, true]);
+    store.forget_hot_pictures();
+    assert_eq!([(); 2].map(&mut reads_from_memory), [false, true]);
+}
