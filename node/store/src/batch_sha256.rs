@@ -14,7 +14,7 @@ use crate::{Store, sha256_of};
 
 /// Kernel of this CPU, if it has one that works.
 static KERNEL: LazyLock<Option<Kernel>> = LazyLock::new(|| tested(Kernel::detect()?));
-/// Kernel for the shortest files. Hashing is so little of their work that a lower clock rate would lose.
+/// Kernel for the shortest files. Hashing is too little of their work to justify AVX-512.
 static NARROW_KERNEL: LazyLock<Option<Kernel>> = LazyLock::new(|| tested(Kernel::detect_narrow()?));
 
 fn tested(kernel: Kernel) -> Option<Kernel> {

@@ -304,10 +304,13 @@ fn no_request_fails_during_moves() {
     poll(|| Ftp::connect(&cluster.nodes[1]).try_login(NAME));
     let (is_over, count) = (AtomicBool::new(false), AtomicU64::new(0));
     let file = |number: u64| {
-        (
-            format!("/{number}"),
-            random_bytes(if number.is_multiple_of(5) { 600_000 } else { 100 }, number),
-        )
+        // A blob file, pictures in the log, and small files.
+        let length = match number % 30 {
+            0 => 600_000,
+            6 | 12 | 18 | 24 => 150_000,
+            _ => 100,
+        };
+        (format!("/{number}"), random_bytes(length, number))
     };
     let work = |node: &Server, protocol: usize| {
         while !is_over.load(Ordering::Relaxed) {

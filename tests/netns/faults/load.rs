@@ -76,7 +76,13 @@ pub(super) struct Load {
 
 /// Returns the length of the file with a value. No two have the same, and each eighth one is large.
 pub(super) fn size_of(value: u64) -> usize {
-    usize::try_from(value).unwrap() + if value.is_multiple_of(8) { 600_000 } else { 8 }
+    // A blob file, a picture in the log, and small files.
+    let least = match value % 24 {
+        0 => 530_000,
+        8 => 140_000,
+        _ => 8,
+    };
+    usize::try_from(value).unwrap() + least
 }
 
 fn content(value: u64) -> Vec<u8> {

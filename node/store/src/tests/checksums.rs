@@ -8,6 +8,7 @@ use futures::future::join;
 
 use super::client::publish;
 use super::group::Body;
+use crate::blob::blob_path;
 use crate::disk::sim::{Faults, SimDisk, turns};
 use crate::kv::MemoryStore;
 use crate::limits::CHECKSUM_TURN_BYTES;
@@ -111,8 +112,8 @@ fn a_large_file_does_not_delay_the_checksum_of_another_association() {
 
 /// Writes parts of a blob at their offsets, as a resumable upload does, and lets the job hash it.
 ///
-/// Returns the number of the job's disk operations.
-fn hash_parts(parts: &[(usize, &[u8])]) -> u64 {
+/// Unless the job `may_read`, it finds no blob file.
+fn assert_is_hashed(parts: &[(usize, &[u8])], may_read: bool) {
     let (disk, key) = (SimDisk::new(1, Faults::default()), association(0));
     let mut life = Life::open(&disk, &MemoryStore::default()).unwrap();
     let (store, mut all) = (life.store_of(key).clone(), Vec::new());
@@ -146,23 +147,20 @@ fn hash_parts(parts: &[(usize, &[u8])]) -> u64 {
             .commit(key, Protocol::Api, publish, Vec::new(), Vec::new())
             .await
             .unwrap();
+        if !may_read {
+            let blobs = store.committer_of(key).unwrap().blobs_directory();
+            store.0.disk.remove(&blob_path(&blobs, empty.blob)).await.unwrap();
+        }
     });
-    life.pool.run_until_stalled();
-    let before = disk.operations();
     life.pool
         .run_until(store.hash_some_files(&mut ChecksumJob::default()))
         .unwrap();
     assert_eq!(checksum(&store, key, "/a"), Some(sha256_of(&all)));
-    disk.operations() - before
 }
 
 #[test]
 fn a_blob_is_read_back_only_if_some_of_its_bytes_were_replaced() {
     let (first, second) = ((0, &[1; 8192][..]), (8192, &[2; 4096][..]));
-    assert_eq!(
-        hash_parts(&[first, second, (12_288, &[3; 5])]),
-        1,
-        "the commit is the only operation"
-    );
-    assert!(hash_parts(&[first, second, (8192, &[3; 4096])]) > 1);
+    assert_is_hashed(&[first, second, (12_288, &[3; 5])], false);
+    assert_is_hashed(&[first, second, (8192, &[3; 4096])], true);
 }
