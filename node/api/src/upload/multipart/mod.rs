@@ -177,7 +177,7 @@ impl MultipartUpload {
             PartContent::Nothing => return Ok(()),
             PartContent::Discarded(content) => content,
             PartContent::Small(bytes) => self.batch.add_small(bytes).await?,
-            PartContent::Large(writer) => Box::pin(self.batch.add_large(writer)).await?,
+            PartContent::Large(writer) => Box::pin(self.batch.add_large(*writer)).await?,
         };
         // A form with an empty file input sends an empty part without a file name.
         if content.size == 0 && head.filename.as_deref() == Some("") {

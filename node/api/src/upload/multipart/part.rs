@@ -22,7 +22,7 @@ enum Target {
     /// Content of a file that may still fit into the log.
     Gathered(Vec<u8>),
     /// Writer for a large blob.
-    Large(BlobWriter),
+    Large(Box<BlobWriter>),
     /// File of a repeated request.
     Discarded(DiscardedContent),
 }
@@ -40,7 +40,7 @@ pub(super) enum PartContent {
     Nothing,
     Meta(Vec<u8>),
     Small(Vec<u8>),
-    Large(BlobWriter),
+    Large(Box<BlobWriter>),
     Discarded(FileContent),
 }
 
@@ -163,7 +163,7 @@ impl OpenPart {
                     .add((max_bytes + bytes - taken) as u64);
                 writer.write(first).await?;
                 memory.fit(max_bytes.min(INLINE_MAX_BYTES));
-                self.target = Target::Large(writer);
+                self.target = Target::Large(Box::new(writer));
                 Ok(())
             }
             Target::Large(_) => {
