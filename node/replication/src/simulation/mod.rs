@@ -224,7 +224,7 @@ const NOT_LINEARIZABLE: &str = "is not linearizable";
 #[ignore = "slow"]
 fn notices_commands_for_an_old_version() {
     assert_noticed(
-        0,
+        19,
         Mistake::IgnoreVersions,
         &[Fault::CutAt(Trap::LatePromotion)],
         NOT_LINEARIZABLE,
