@@ -30,7 +30,7 @@ pub struct TargetError {
 
 impl TargetError {
     /// Creates an error that may be over soon, such as a lost connection.
-    pub(super) fn temporary(text: impl Into<String>) -> Self {
+    pub fn temporary(text: impl Into<String>) -> Self {
         Self {
             text: text.into(),
             is_permanent: false,

@@ -245,17 +245,15 @@ fn a_failed_download_makes_the_mirror_fail_until_the_bucket_answers() {
 fn a_download_from_a_silent_bucket_fails() {
     let mut site = Site::start(node(), &[("a", b"1")]);
     site.node.allow_log("mirror");
-    site.s3.reply(
-        usize::MAX,
-        |request| request.method == "GET" && request.key == "p/a",
-        Vec::new(),
-    );
+    site.s3
+        .reply(usize::MAX, |request| request.key == "p/a", Vec::new());
     let failed = site.node.get("/b/a");
     assert!(
         failed.status == 503 && failed.text().contains("does not answer"),
         "{}",
         failed.text()
     );
+    poll_eq!(site.state(), "failing");
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use filegrid_base::clock;
 use filegrid_jobs::Job;
@@ -10,6 +11,7 @@ use filegrid_store::{ChangeSource, RemoteFile, RemoteFileScan, StoreError};
 use filegrid_targets::{INTERNAL_DIRECTORY, OpenTarget, TargetError};
 use filegrid_tree::{Actor, Command, OffloadedFile, Origin, Protocol, RemoteContent};
 use object_store::Attributes;
+use tokio::time::timeout;
 
 use crate::context::LifecycleContext;
 use crate::mirrors::bucket_rules::BucketRule;
@@ -22,6 +24,8 @@ use crate::upload::{TransferError, WriteGuard, location_of};
 
 /// Files that one change relocates. Their rows may be long.
 const RELOCATED_MAX_COUNT: usize = 32;
+/// Longest wait for a HEAD request. With all its repetitions, a silent bucket would look healthy for minutes.
+const LOOK_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Bucket of a running mirror. All its concurrent work shares it.
 pub(super) struct Bucket {
@@ -84,7 +88,8 @@ impl Bucket {
     }
 
     pub(super) async fn look(&self, key: &str) -> Result<Option<SeenObject>, TransferError> {
-        match SeenObject::read(&self.target, &location_of(key)?).await? {
+        let seen = timeout(LOOK_TIMEOUT, SeenObject::read(&self.target, &location_of(key)?)).await;
+        match seen.map_err(|_| TargetError::temporary("the bucket does not answer"))?? {
             Some(seen) if seen.info.etag.is_empty() => Err(TargetError::refusal(
                 "the store reports no entity tag, which a bucket mirror needs",
             )
