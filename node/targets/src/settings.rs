@@ -7,8 +7,8 @@ use object_store::signer::Url;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
+use crate::bucket::open::bucket_endpoint;
 use crate::ftp_client::parse_pin;
-use crate::open_target::bucket_endpoint;
 use crate::sftp_client::keys::{ExpectedHostKey, parse_private_key};
 
 /// Longest name of a target.

@@ -6,6 +6,7 @@ pub(crate) mod conditional;
 pub(crate) mod google;
 pub(crate) mod http_client;
 mod listing;
+pub(crate) mod open;
 mod own_requests;
 pub(crate) mod refusal;
 mod role_service;
