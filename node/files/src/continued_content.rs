@@ -98,7 +98,7 @@ impl UserFiles {
 impl UploadTarget {
     /// Appends to the current version of the file, again if another client changes it at the same time.
     ///
-    /// With `seen`, the file must still begin with bytes of that length and CRC32.
+    /// With `seen`, the file must still begin with the bytes of that version.
     ///
     /// # Errors
     ///
@@ -106,7 +106,7 @@ impl UploadTarget {
     pub async fn append(
         &self,
         added: &NewContent,
-        seen: Option<(u64, u32)>,
+        seen: Option<&OpenFile>,
         mtime: Option<i64>,
         is_revoked: impl Fn() -> bool,
     ) -> Result<(), Error> {
@@ -151,15 +151,17 @@ impl UploadTarget {
 }
 
 /// Returns true if a file exists, and begins with the bytes of an earlier version.
-async fn begins_with(opened: Option<&OpenFile>, (size, crc32): (u64, u32)) -> Result<bool, Error> {
+async fn begins_with(opened: Option<&OpenFile>, earlier: &OpenFile) -> Result<bool, Error> {
+    let size = earlier.row.size;
     match opened.filter(|opened| opened.row.size >= size) {
-        Some(opened) => Ok(prefix_crc32(opened, size).await? == crc32),
+        Some(opened) if opened.row.version == earlier.row.version => Ok(true),
+        Some(opened) => Ok(prefix_crc32(opened, size).await? == prefix_crc32(earlier, size).await?),
         None => Ok(false),
     }
 }
 
 /// Returns the CRC32 of the first `size` bytes of a file that has at least as many.
-pub(crate) async fn prefix_crc32(opened: &OpenFile, size: u64) -> Result<u32, Error> {
+async fn prefix_crc32(opened: &OpenFile, size: u64) -> Result<u32, Error> {
     if opened.row.is_remote() && (size < opened.row.size || !opened.row.has_crc32()) {
         return read_crc32(&opened.content, 0..size).await;
     }

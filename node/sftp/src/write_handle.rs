@@ -358,6 +358,7 @@ impl Upload {
             self.base().is_some() && self.target.version().is_ok_and(|version| version == self.base());
         let appended =
             appended.filter(|(added, _)| is_unchanged || added.content.size <= SHARED_APPEND_MAX_BYTES);
+        let is_appended = appended.is_some();
         let published = match &appended {
             Some((added, old)) => self.target.append(added, *old, self.mtime, &is_revoked).await,
             None => self.publish(&mut writer, &is_revoked).await,
@@ -365,9 +366,7 @@ impl Upload {
         let has_lost_base = match &published {
             Err(Error::PreconditionFailed) => true,
             // The writer may still have the bytes that the storage target does not return.
-            Err(Error::Unavailable { .. } | Error::Restoring { .. }) => {
-                appended.is_some() && self.is_archived()
-            }
+            Err(Error::Unavailable { .. } | Error::Restoring { .. }) => is_appended && self.is_archived(),
             _ => false,
         };
         if has_lost_base

@@ -24,7 +24,6 @@ use futures::channel::oneshot;
 use self::extent_map::MappedRange;
 pub use self::extent_map::{ByteSource, ExtentMap};
 use self::write_queue::{WriteQueue, WriteQueueReader};
-use crate::continued_content::prefix_crc32;
 use crate::limits::{
     HOLE_MAX_BYTES, OVERWRITTEN_MAX_BYTES, WRITTEN_PIECES_MAX_COUNT, WRITTEN_STREAMS_MAX_COUNT,
 };
@@ -321,12 +320,12 @@ impl<P: AsRef<[u8]> + 'static> FileWriter<P> {
         })
     }
 
-    /// Returns the new bytes if they only follow the old content, with its length and CRC32.
+    /// Returns the new bytes if they only follow the old content, together with the old file.
     ///
     /// # Errors
     ///
     /// The disk has failed.
-    pub async fn appended(&mut self) -> Result<Option<(NewContent, Option<(u64, u32)>)>, Error> {
+    pub async fn appended(&mut self) -> Result<Option<(NewContent, Option<&OpenFile>)>, Error> {
         self.finish().await?;
         let (old, [Stream { stored, .. }]) = (self.old.as_ref().map(|old| &old.row), self.streams.as_slice())
         else {
@@ -345,15 +344,11 @@ impl<P: AsRef<[u8]> + 'static> FileWriter<P> {
         if !pieces.eq(whole) {
             return Ok(None);
         }
-        let seen = match &self.old {
-            Some(old) => Some((old_bytes, prefix_crc32(old, old_bytes).await?)),
-            None => None,
-        };
         let new = NewContent {
             content: stored.content.clone(),
             inline_blobs: stored.inline_blobs.clone(),
         };
-        Ok(Some((new, seen)))
+        Ok(Some((new, self.old.as_ref())))
     }
 
     /// Returns true if the extents leave most bytes of their blobs unused.
