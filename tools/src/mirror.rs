@@ -87,6 +87,7 @@ struct MirrorProgress {
 struct BucketInfo {
     unsent_bytes: u64,
     cached_bytes: u64,
+    excluded_bytes: u64,
     skipped_objects: u64,
     held_removals: Option<HeldInfo>,
     lost_files: u64,
@@ -198,8 +199,8 @@ fn details(mirror: &MirrorInfo) -> String {
 
 fn bucket_details(bucket: &BucketInfo) -> String {
     let mut text = format!(
-        "stored in the bucket: {} bytes cached, {} objects skipped, {} files lost\n",
-        bucket.cached_bytes, bucket.skipped_objects, bucket.lost_files
+        "stored in the bucket: {} bytes cached, {} bytes excluded, {} objects skipped, {} files lost\n",
+        bucket.cached_bytes, bucket.excluded_bytes, bucket.skipped_objects, bucket.lost_files
     );
     if let Some(HeldInfo { count, example }) = &bucket.held_removals {
         let _ = writeln!(
