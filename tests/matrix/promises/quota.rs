@@ -71,7 +71,8 @@ fn parallel_uploads(trial: &mut Trial, quota: Quota) {
     let client = trial.connect(&job);
     set(trial, quota, &json!({"maxBytes": QUOTA_BYTES}));
     let first = trial.begin_upload(client, &job, PAUSE_BYTES).unwrap();
-    trial.site.wait_for_bytes(PAUSE_BYTES - (64 << 10));
+    // A rest that arrived after the next upload had taken the room would get this one refused instead.
+    trial.site.wait_for_bytes(PAUSE_BYTES);
 
     for name in ["second", "third"] {
         let job = trial.job_with(name, FILE_BYTES);
