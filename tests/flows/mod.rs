@@ -7,6 +7,7 @@ mod local;
 mod memory;
 mod partners;
 mod remote;
+mod restore;
 mod retention;
 mod signatures;
 mod steps;

@@ -1,15 +1,17 @@
 //! Tests of storage targets at real servers, by the library and by the REST API of the program.
 
 mod api;
+mod backup_guide;
 mod chaos;
 mod clients;
 mod damaged_reads;
+mod encrypted_disks;
 pub(crate) mod faults;
 mod ftp;
 mod guides;
 mod losses;
 mod messages;
-mod mirrors;
+pub(crate) mod mirrors;
 mod missing_objects;
 mod odd_sftp;
 mod pairs;
@@ -19,7 +21,7 @@ mod passive;
 mod real_buckets;
 mod real_stores;
 mod recalls;
-mod recovery;
+pub(crate) mod recovery;
 mod rekeying;
 mod reserved;
 mod restricted_partners;

@@ -24,6 +24,7 @@ use crate::failure::Interruption;
 use crate::flow::Flow;
 use crate::job::{FileFacts, FlowJob, FlowJobState, JOB_ROW, JobId, OVERTAKEN_ROW};
 use crate::local_files::{LocalChange, Payload};
+use crate::loss::FORGOTTEN;
 use crate::memory::{Relative, inherited};
 use crate::plan::remote_path;
 use crate::queue::TakenJob;
@@ -119,6 +120,9 @@ pub(crate) struct Attempt<'a> {
 impl Attempt<'_> {
     async fn run(&mut self) -> Result<(), Interruption> {
         let (settings, job) = (&self.flow.plan.settings, &mut self.stored.job);
+        if self.flow.loss.doubts(job) {
+            return Err(Interruption::Uncertain(FORGOTTEN.to_owned()));
+        }
         if job.state != FlowJobState::Waiting {
             // A person has moved the source back from `failedPath`.
             job.restart();
@@ -196,6 +200,8 @@ impl Attempt<'_> {
             marker: own.marker,
             held_as: own.held_as.clone(),
             epoch: own.epoch,
+            cleared_loss: own.cleared_loss,
+            is_fetched: theirs.is_fetched && !self.flow.loss.doubts(&theirs),
             remote: own.remote.clone(),
             ..theirs
         };

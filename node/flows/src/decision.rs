@@ -40,6 +40,11 @@ pub(crate) async fn decide(
         let registry = flow.context.registrar.current();
         !CreatedObject::from(flow.resource).may_use(&registry, path, Right::Download)
     });
+    let is_forgotten = job.is_forgotten();
+    // Who retries any other job has not been told of the doubt.
+    if job.state == FlowJobState::Uncertain {
+        job.cleared_loss = flow.loss.at;
+    }
     match decision {
         FlowDecision::GiveUp => return stored.give_up(event).await.map(|()| JobChange::Ended),
         FlowDecision::Retry | FlowDecision::Confirm if is_closed => {
@@ -49,6 +54,9 @@ pub(crate) async fn decide(
         }
         FlowDecision::Retry => job.restart(),
         FlowDecision::Confirm => {
+            if is_forgotten && flow.plan.settings.to.target.is_some() {
+                job.delivery.get_or_insert_default();
+            }
             let Some(delivery) = job
                 .delivery
                 .as_mut()
@@ -58,7 +66,7 @@ pub(crate) async fn decide(
                 return Err(Interruption::Permanent(reason.to_owned()));
             };
             unsettled = Some(delivery.clone());
-            delivery.confirm(flow.plan.result_marker.is_some());
+            delivery.confirm(flow.plan.result_marker.is_some() && !is_forgotten);
             job.forget_failures();
         }
     }

@@ -21,6 +21,7 @@ use crate::context::FlowContext;
 use crate::delivery::NameLocks;
 use crate::failure::Interruption;
 use crate::job::{FlowJob, JobId};
+use crate::loss::Loss;
 use crate::memory::Memory;
 use crate::moved_source::present_plan;
 use crate::plan::FlowPlan;
@@ -33,6 +34,7 @@ pub(crate) struct Flow<'a> {
     pub(crate) key: JobKey,
     pub(crate) plan: FlowPlan,
     pub(crate) memory: Memory,
+    pub(crate) loss: Loss,
     pub(crate) locks: NameLocks,
     /// True if a job has succeeded since the runner last looked.
     pub(crate) has_succeeded: AtomicBool,
@@ -53,11 +55,13 @@ impl<'a> Flow<'a> {
             || present
                 .manager_of(resource.association, ObjectId::Resource(id))
                 .is_some();
+        let memory = Memory::open((view.as_ref(), registry), (resource, &plan), route, is_managed)?;
         Ok(Self {
             context,
             resource,
             key,
-            memory: Memory::open((view.as_ref(), registry), (resource, &plan), route, is_managed)?,
+            loss: Loss::read(view.as_ref(), key, &memory)?,
+            memory,
             plan,
             locks: NameLocks::default(),
             has_succeeded: AtomicBool::new(false),

@@ -14,7 +14,7 @@ use crate::context::FlowContext;
 use crate::failure::Interruption;
 use crate::flow::Flow;
 use crate::held;
-use crate::job::{FlowJob, JOB_ROW, JobId, TAKEN_ROW, rows_of};
+use crate::job::{FlowJob, JOB_ROW, JobId, LOSS_ROW, TAKEN_ROW, rows_of};
 use crate::limits::{ABANDONED_DOWNLOAD_MS, DELETED_MEMORY_MS, FORGET_AFTER_MS};
 use crate::memory::{FlowRecord, RELATIVE_ROW, RowChange, Taken};
 use crate::search::STEP_COUNT;
@@ -200,6 +200,7 @@ async fn clean_owner(context: &FlowContext, owner: JobKey) -> Result<(), Error> 
                 .deleted_at
                 .is_none_or(|at| now.earliest_ms() - at < DELETED_MEMORY_MS);
             let has_memory = record.is_lost
+                || !keys_of(LOSS_ROW, 1)?.is_empty()
                 || !keys_of(TAKEN_ROW, 1)?.is_empty()
                 || !keys_of(JOB_ROW, 1)?.is_empty()
                 || !held::versions_after(view.as_ref(), owner, "")?.is_empty();

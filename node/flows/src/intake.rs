@@ -2,7 +2,7 @@
 //!
 //! A local file becomes a job as soon as it is found, even if the flow is stopped. A run only admits the jobs.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 
 use filegrid_base::error::Error;
 use filegrid_common::calendar::DAY_MS;
@@ -78,6 +78,8 @@ pub(crate) struct Intake<'a> {
     forget_at: i64,
     failures: u32,
     pub(crate) source: MovedSource<'a>,
+    /// Jobs that a loss has put in doubt, and that are not uncertain yet.
+    pub(crate) doubted: VecDeque<JobId>,
 }
 
 impl<'a> Intake<'a> {
@@ -109,7 +111,11 @@ impl<'a> Intake<'a> {
                 .collect(),
             summaries: SummaryTimes::default(),
             run: None,
-            run_at: schedule.and_then(|schedule| schedule.next_after(planned_at)),
+            // Each file that arrives before the first listing after a loss needs a decision.
+            run_at: match flow.first_listing_row(view)? {
+                Some(_) => Some(0),
+                None => schedule.and_then(|schedule| schedule.next_after(planned_at)),
+            },
             last_run_at,
             planned_at,
             settling: HashMap::new(),
@@ -117,6 +123,7 @@ impl<'a> Intake<'a> {
             forget_at: 0,
             failures: 0,
             source: MovedSource::open(flow, view)?,
+            doubted: VecDeque::new(),
         })
     }
 
@@ -359,6 +366,7 @@ impl<'a> Intake<'a> {
             // No file may overtake those that wait for room.
             self.has_more |= queue.room() == 0;
             if !self.has_more {
+                self.doubted.extend(self.flow.loss.doubts(&job).then_some(id));
                 queue.add(id, job, false, plan.schedule.is_none());
             }
         }

@@ -22,6 +22,7 @@ use uuid::Uuid;
 
 use crate::delivery_state::Delivery;
 use crate::limits::NAMED_RESULTS_MAX;
+use crate::loss::FORGOTTEN;
 
 pub(crate) const JOB_ROW: u8 = b'j';
 pub(crate) const TAKEN_ROW: u8 = b's';
@@ -35,6 +36,9 @@ pub(crate) const OVERTAKEN_ROW: u8 = b'o';
 pub(crate) const USED_MARKER_ROW: u8 = b'u';
 pub(crate) const SUPERSEDED_ROW: u8 = b'v';
 pub(crate) const DISABLED_ROW: u8 = b'x';
+pub(crate) const LOSS_ROW: u8 = b'w';
+pub(crate) const LOSS_LISTED_ROW: u8 = b'n';
+pub(crate) const DOUBTED_ROW: u8 = b'q';
 
 /// Returns the time at which a version was stored, in Unix milliseconds.
 pub(crate) fn written_at(file: &FileRow) -> i64 {
@@ -217,6 +221,9 @@ pub(crate) struct FlowJob {
     pub(crate) was_emptied: bool,
     /// Room in the quota that the results need, in bytes, and the revision of the flow that has made them.
     pub(crate) needed_room: Option<(i64, u64)>,
+    /// Time of the loss after which the source has arrived, or a person has decided about the job.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) cleared_loss: Option<i64>,
     /// True if the job has waited for the sender, who may replace or remove the file meanwhile.
     #[serde(skip)]
     pub(crate) has_waited: bool,
@@ -264,12 +271,24 @@ impl FlowJob {
             .is_some_and(|delivery| delivery.has_begun())
     }
 
+    /// Returns true if the job is uncertain only because the node has lost data.
+    pub(crate) fn is_forgotten(&self) -> bool {
+        self.failure
+            .as_ref()
+            .is_some_and(|(_, reason)| reason == FORGOTTEN)
+    }
+
     /// Forgets the failures, for a person who wants further attempts.
     pub(crate) fn restart(&mut self) {
         if let Some(delivery) = &mut self.delivery {
             delivery.may_repeat = self.state == FlowJobState::Uncertain;
         }
-        self.is_checked |= self.state == FlowJobState::Uncertain;
+        if self.is_forgotten() {
+            // The results may be among the lost files, and the partner has the only copy then.
+            self.is_fetched = false;
+        } else {
+            self.is_checked |= self.state == FlowJobState::Uncertain;
+        }
         self.forget_failures();
     }
 

@@ -7,7 +7,7 @@
 //! | `settings`, `plan`, `names`, `marker`, `conflicts` | settings, their checks, and the paths that follow from them |
 //! | `runner`, `queue` | a running flow; its unfinished jobs |
 //! | `intake`, `search`, `remote_search` | finds files by events, by a schedule and by comparison |
-//! | `route`, `memory`, `forget` | the files that a flow and equal ones have taken |
+//! | `route`, `memory`, `forget`, `loss` | the files that a flow and equal ones have taken, or may have |
 //! | `claims`, `held`, `superseded` | versions that are replaced while they wait: held, or in the bin and reported |
 //! | `announcement`, `moved_source`, `destination` | used markers; directories that have moved or vanished |
 //! | `health`, `last_listing`, `outage`, `refusal`, `decision` | open faults; a refused login; decisions of people |
@@ -43,6 +43,7 @@ mod job;
 mod last_listing;
 mod limits;
 mod local_files;
+mod loss;
 mod marker;
 mod memory;
 mod moved_source;
@@ -65,13 +66,12 @@ mod superseded;
 use std::sync::Arc;
 use std::time::Duration;
 
-use filegrid_auth::RegistryWriter;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::metrics::FlowHealth;
 use filegrid_base::page::Page;
 use filegrid_base::stop_signal::StopSignal;
-use filegrid_common::registry::{Registry, RegistryCommand, Resource, ResourceChange, ResourceKind};
+use filegrid_common::registry::{Registry, Resource, ResourceKind};
 use filegrid_jobs::JobHealth;
 use filegrid_jobs::{Job, JobKey, JobKind, Supervisor, rows};
 use filegrid_tree::{AssociationId, Origin, TreePath};
@@ -83,6 +83,7 @@ use self::conflicts::check_conflicts;
 use self::destination::KnownDestination;
 use self::flow::Flow;
 use self::job::JobId;
+use self::loss::{stop_by_loss, store_loss};
 use self::outage::Outage;
 use self::plan::FlowPlan;
 use self::route::{SourceLocks, route_of};
@@ -94,17 +95,13 @@ pub use self::conflicts::{find_conflict_at, find_flow_at};
 pub use self::context::{DataAge, FlowContext};
 pub use self::decision::FlowDecision;
 pub use self::job::FlowJobState;
+pub use self::loss::{disable_after_loss, is_stopped_by_loss};
 pub use self::open_sources::OpenSources;
 pub use self::settings::{FlowCredentials, FlowPlace, FlowSettings, IfExists, SourceFate, StartWith};
 pub use self::status::{FlowJobItem, FlowPreview, FlowStatus};
 
 type Reply<T> = oneshot::Sender<Result<T, Error>>;
 
-/// Reason of the flows that a lost disk has stopped.
-///
-/// The registry stores it, and the text identifies the cause.
-const LOSS_REASON: &str = "the node has lost its data, so the flow would take every source again; remove those that \
-                           it has taken, then enable the flow";
 /// Age above which a flow without a record has run in a version before 0.4.0.
 const NEW_FLOW_MAX_MS: i64 = 60_000;
 
@@ -150,48 +147,6 @@ pub fn check_flow(
     check_conflicts(registry, (association, id), root, settings)
 }
 
-/// Returns true if a flow is disabled because a lost disk has taken its memory.
-#[must_use]
-pub fn is_stopped_by_loss(flow: &Resource) -> bool {
-    !flow.enabled && flow.disabled_reason == LOSS_REASON
-}
-
-async fn stop_by_loss(registrar: &RegistryWriter, JobKey { association, id }: JobKey) -> Result<(), Error> {
-    let change = ResourceChange {
-        enabled: Some(false),
-        disabled_reason: Some(LOSS_REASON.to_owned()),
-        ..ResourceChange::default()
-    };
-    let command = RegistryCommand::UpdateResource {
-        association,
-        id,
-        change,
-    };
-    registrar.submit(command).await.map(drop)
-}
-
-/// Disables the flows that are older than a loss of data, since they would repeat their jobs.
-///
-/// # Errors
-///
-/// If the metadata cluster does not accept that.
-pub async fn disable_after_loss(
-    registrar: &RegistryWriter,
-    association: AssociationId,
-    lost_at_ms: i64,
-) -> Result<(), Error> {
-    let registry = registrar.current();
-    let flows = registry.resources_of(association, ResourceKind::Flow);
-    let keys: Vec<_> = flows
-        .filter(|flow| !is_stopped_by_loss(flow) && flow.created_at < lost_at_ms)
-        .map(|flow| JobKey::of(flow))
-        .collect();
-    for key in keys {
-        stop_by_loss(registrar, key).await?;
-    }
-    Ok(())
-}
-
 /// Flows as a kind of job.
 struct FlowKind {
     context: FlowContext,
@@ -202,6 +157,7 @@ struct FlowKind {
 impl JobKind for FlowKind {
     const NAME: &'static str = "flow";
     const READS_EVENTS: bool = true;
+    const CHANGES_TARGETS: bool = true;
 
     /// The flow without its credentials, its route, and the reason why it is stopped.
     ///
@@ -241,10 +197,11 @@ impl JobKind for FlowKind {
         // An earlier run may have left a write behind.
         context.client.wait_for_log(association).await?;
         context.events.wait_for_writes(association).await?;
+        store_loss(context, &resource).await?;
         let flow = Flow::new(context, (&context.registrar.current(), &resource), route)?;
         if flow.memory.record.is_lost && !is_stopped_by_loss(&resource) {
             // It replaces a flow that was stopped.
-            stop_by_loss(&context.registrar, flow.key).await?;
+            stop_by_loss(&context.registrar, flow.key, flow.loss.at).await?;
             while job.has_settings(&(Arc::clone(&resource), route, reason.clone())) {
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
@@ -264,6 +221,9 @@ impl JobKind for FlowKind {
         }
         let mut rows = flow.memory.changed_rows(context.client.view().as_ref())?;
         rows.extend(flow.note_enabled()?);
+        if flow.memory.is_first {
+            rows.extend(flow.loss.first_rows(flow.key)?);
+        }
         if !rows.is_empty() {
             context.events.write(association, rows).await?;
         }
@@ -428,6 +388,15 @@ impl Flows {
             route_of(planned, resource, &settings),
         )?;
         Ok(Some(Search::preview(&flow, 0).run(pace).await?.count))
+    }
+
+    /// Stores what a change of a flow would erase from the registry: the loss that has stopped it.
+    ///
+    /// # Errors
+    ///
+    /// If the log cannot be written.
+    pub async fn prepare_change(&self, flow: &Resource) -> Result<(), Error> {
+        store_loss(&self.0.kind.context, flow).await
     }
 
     /// Stores a decision about a job.

@@ -57,6 +57,10 @@ pub(crate) const VALUED_VERSIONS_COUNT: u32 = 5;
 pub(crate) const REWRITTEN_PATHS_MAX_COUNT: usize = 100_000;
 /// Shortest time between two counts of the files that wait for room among the jobs.
 pub(crate) const RECOUNT_MIN_MS: i64 = 5000;
+/// Time after a loss in which an object in a mirror's bucket does not count as new.
+///
+/// A superseded machine may deliver it for 30 seconds more, and the bucket has another clock.
+pub(crate) const ADOPTION_DOUBT_MS: i64 = 60_000;
 /// Pauses between the attempts of a job, and between those of a listing.
 pub(crate) const JOB_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(900));
 /// Pauses of a flow whose jobs fail in a row, so that a dead partner gets one request at a time.

@@ -126,6 +126,10 @@ impl JobQueue {
         self.entries.get(self.orders.get(&id)?)
     }
 
+    pub(crate) fn job(&self, id: JobId) -> Option<&FlowJob> {
+        self.entry(id).map(|entry| &entry.job)
+    }
+
     /// Returns a job that has not begun: no attempt has stored anything of it.
     pub(crate) fn unbegun(&self, id: JobId) -> Option<&FlowJob> {
         self.entry(id)

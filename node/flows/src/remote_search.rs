@@ -12,7 +12,7 @@ use uuid::Uuid;
 use crate::announcement::Announcement;
 use crate::failure::Interruption;
 use crate::forget::short;
-use crate::job::{FlowJob, JOB_ROW, JobId, RemoteVersion, rows_of};
+use crate::job::{DOUBTED_ROW, FlowJob, JOB_ROW, JobId, RemoteVersion, rows_of};
 use crate::limits::LISTING_MAX_COUNT;
 use crate::memory::{FlowRecord, Taken, inherited};
 use crate::plan::remote_path;
@@ -131,6 +131,7 @@ impl Search<'_> {
             .as_ref()
             .filter(|taken| is_timeless && taken.is_comparable() && !is_new_row(taken));
         let last_content = last_content.map(|taken| taken.content.map_or(Uuid::nil(), |(hash, _)| hash.0));
+        let source = id;
         if let Some(content) = last_content {
             // The next content needs another ID, which may be a part of the result's name.
             id = JobId::of_parts(&[id.0.as_bytes(), content.as_bytes()]);
@@ -147,6 +148,7 @@ impl Search<'_> {
         if !takes || self.known.contains(&id) {
             return Ok(None);
         }
+        let cleared_loss = self.cleared_loss(view, source, progress)?;
         // An older marker may be that of the file's predecessor.
         let must_settle =
             file.is_some_and(|file| marker.is_none_or(|marker| marker.modified_at < file.modified_at));
@@ -164,6 +166,7 @@ impl Search<'_> {
             has_invalid_name: file.is_none(),
             created_at: clock::now_ms(),
             remote: remote.map(Box::new),
+            cleared_loss,
             ..FlowJob::default()
         };
         Ok(Some(Candidate {
@@ -172,6 +175,26 @@ impl Search<'_> {
             must_settle,
             is_repeated: last_content.is_some(),
         }))
+    }
+
+    /// Returns the time of the last loss if a source has arrived after it.
+    ///
+    /// Notes the others in the first listing.
+    fn cleared_loss(
+        &self,
+        view: &dyn View,
+        source: JobId,
+        progress: &mut Progress,
+    ) -> Result<Option<i64>, Interruption> {
+        let Some(at) = self.flow.loss.at else {
+            return Ok(None);
+        };
+        let row = source.row(self.flow.key, DOUBTED_ROW);
+        if progress.doubts_all {
+            progress.rows.push((row, Some(Vec::new())));
+            return Ok(None);
+        }
+        Ok((!view.get(&row, &mut |_| {})?).then_some(at))
     }
 
     /// Returns the sources that deleted relatives have begun to fetch.
@@ -212,6 +235,7 @@ impl Search<'_> {
                         size: theirs.size,
                         created_at: clock::now_ms(),
                         remote: theirs.remote,
+                        cleared_loss: theirs.cleared_loss,
                         ..FlowJob::default()
                     };
                     candidates.push(Candidate {

@@ -28,13 +28,13 @@ use crate::job::{FlowJobState, JOB_ROW, JobId, RUN_ROW, rows_of};
 use crate::last_listing::LastListing;
 use crate::limits::{COMMITTING_MAX_COUNT, FLOW_BACKOFF, PAGE_COUNT, RUNNING_MAX_COUNT, pause_ms};
 use crate::outage::ProbeTimes;
-use crate::queue::{JobChange, JobQueue};
+use crate::queue::{JobChange, JobQueue, TakenJob};
 use crate::refusal::REFUSED_ENDING;
 use crate::search::{Findings, Search};
 use crate::settings::IfExists;
 use crate::status::{FlowBoard, FlowPreview};
 use crate::superseded::{self, Summary};
-use crate::{FlowKind, FlowRequest, Reply};
+use crate::{FlowKind, FlowRequest, Reply, is_stopped_by_loss};
 
 /// Time that running jobs get to end before a stop or new settings.
 ///
@@ -122,12 +122,18 @@ impl<'a> Runner<'a> {
                 .failing_since
                 .is_some_and(|since| flow.plan.is_overdue(since, clock::now_ms()))
         });
+        let mut intake = Intake::open(flow, view.as_ref(), &last_listing)?;
+        let doubted = board
+            .queue
+            .after(0)
+            .filter(|(_, job, _)| flow.loss.must_report(job));
+        intake.doubted.extend(doubted.map(|(id, _, _)| id));
         *job.status() = board;
         Ok(Self {
             supervisor,
             job,
             flow,
-            intake: Intake::open(flow, view.as_ref(), &last_listing)?,
+            intake,
             last_listing,
             probes: ProbeTimes::default(),
             tasks: FuturesUnordered::new(),
@@ -203,6 +209,14 @@ impl<'a> Runner<'a> {
             return Ok(false);
         }
         let age = (self.flow.context.data_age)(self.flow.key.association)?;
+        // The recovery ends right after it has disabled the flow, perhaps before the new settings are here.
+        let (present, key) = (self.flow.context.registrar.current(), self.flow.key);
+        if present
+            .resource(key.association, key.id)
+            .is_some_and(|flow| is_stopped_by_loss(flow))
+        {
+            return Ok(true);
+        }
         self.has_current_data = age == DataAge::Current;
         let (is_held, reason) = match age {
             DataAge::Current => (false, None),
@@ -360,6 +374,16 @@ impl<'a> Runner<'a> {
             (false, true) => COMMITTING_MAX_COUNT,
             (false, false) => RUNNING_MAX_COUNT,
         };
+        // These attempts only make their jobs uncertain, so they wait neither for the schedule nor for their turn.
+        while self.running < COMMITTING_MAX_COUNT
+            && let Some(id) = self.intake.doubted.pop_front()
+        {
+            if queue.job(id).is_some_and(|job| flow.loss.must_report(job))
+                && let Some(taken) = queue.take(id)
+            {
+                self.start_attempt(taken);
+            }
+        }
         while self.running < max_count && !self.intake.lacks_held() {
             let (id, due_at) = queue.next(settings.ordered)?;
             if due_at.max(self.failures.1) > now_ms {
@@ -372,13 +396,16 @@ impl<'a> Runner<'a> {
             if queue.keep_in_lane(id) {
                 continue;
             }
-            let taken = queue.take(id)?;
-            self.running += 1;
-            let attempted = attempt(flow, &self.supervisor.kind.locks, taken);
-            let attempted = attempted.map(move |outcome| Finished::Attempt(id, outcome));
-            self.tasks.push(attempted.boxed_local());
+            self.start_attempt(queue.take(id)?);
         }
         None
+    }
+
+    fn start_attempt(&mut self, taken: TakenJob) {
+        self.running += 1;
+        let (id, attempted) = (taken.id, attempt(self.flow, &self.supervisor.kind.locks, taken));
+        let attempted = attempted.map(move |outcome| Finished::Attempt(id, outcome));
+        self.tasks.push(attempted.boxed_local());
     }
 
     fn finish(&mut self, finished: Finished) -> Result<(), Error> {

@@ -99,6 +99,8 @@ pub(crate) struct Progress {
     /// Rows of old and inherited files that are not stored yet.
     pub(crate) rows: Vec<RowChange>,
     pub(crate) relatives: Vec<Relative>,
+    /// True for the first listing after a loss.
+    pub(crate) doubts_all: bool,
 }
 
 /// Walk over the files below a local directory, in steps.
@@ -212,6 +214,7 @@ impl Flow<'_> {
             size: file.size,
             created_at: clock::now_ms(),
             owed_since: Some(self.owed_since(file)),
+            cleared_loss: self.loss.cleared_by(file),
             ..FlowJob::default()
         };
         Candidate {
@@ -274,10 +277,13 @@ impl<'a> Search<'a> {
         let (flow, mut progress) = (self.flow, Progress::default());
         let before = flow.context.client.view();
         progress.relatives = flow.memory.relatives(before.as_ref())?;
+        let first_listing = flow.first_listing_row(before.as_ref())?;
+        progress.doubts_all = first_listing.is_some();
         match flow.plan.settings.from.target {
             Some(target) => self.list(target, &mut progress, pace).await?,
             None => self.walk(&mut progress, pace).await?,
         }
+        progress.rows.extend(first_listing);
         if self.stores && flow.memory.begins_at().is_some() {
             progress.rows.push(flow.memory.begun_row()?);
         }
@@ -290,6 +296,7 @@ impl<'a> Search<'a> {
             flow.forget_markers(before.as_ref(), &progress.present, pace)
                 .await?;
             flow.forget_absent(&progress.present, pace).await?;
+            flow.forget_doubts(&progress.present, pace).await?;
         }
         Ok(progress.found)
     }

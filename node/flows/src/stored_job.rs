@@ -19,7 +19,9 @@ use crate::content::LocalContent;
 use crate::delivery_state::{Delivery, DeliveryJournal};
 use crate::failure::Interruption;
 use crate::flow::Flow;
-use crate::job::{FileFacts, FlowJob, FlowJobState, JOB_ROW, JobId, OVERTAKEN_ROW, ResultList, TAKEN_ROW};
+use crate::job::{
+    DOUBTED_ROW, FileFacts, FlowJob, FlowJobState, JOB_ROW, JobId, OVERTAKEN_ROW, ResultList, TAKEN_ROW,
+};
 use crate::limits::{JOB_BACKOFF, RETRIES_MS, TEXT_MAX_BYTES, pause_ms};
 use crate::local_files::LocalChange;
 use crate::memory::{RowChange, Taken};
@@ -92,6 +94,11 @@ fn value_of(view: &dyn View, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> 
 /// Returns the sentence about a failed job: the file, the step, the reason, and what to do.
 pub(crate) fn message(source: &str, job: &FlowJob) -> Option<String> {
     let (step, reason) = job.failure.as_ref()?;
+    if job.is_forgotten() {
+        return Some(format!(
+            "cannot continue with {source}: {reason}; retry the job only if its results have not arrived"
+        ));
+    }
     let advice = match job.state {
         FlowJobState::Waiting | FlowJobState::Running => "the flow tries again by itself",
         FlowJobState::Failed if reason == SUPERSEDED => {
@@ -228,6 +235,11 @@ impl<'a> StoredJob<'a> {
         if let Some(HeldVersion { name, .. }) = self.held_source()? {
             let fate = changes.held_fate.take().unwrap_or_else(|| flow.discarded());
             changes.commands.push(Command::Release { name, fate });
+        }
+        if flow.loss.at.is_some() && flow.plan.is_fetching() {
+            changes
+                .rows
+                .push((self.source_id().row(flow.key, DOUBTED_ROW), None));
         }
         if flow.plan.source_marker.is_none() {
             return Ok(());
@@ -445,8 +457,10 @@ impl<'a> StoredJob<'a> {
 
     /// Ends the job with the event of a decision. Its source stays, and is not taken again.
     pub(crate) async fn give_up(mut self, mut event: Vec<u8>) -> Result<(), Interruption> {
+        let is_forgotten = self.job.is_forgotten();
         // The partner sends a lost file again, perhaps with the same time.
         let is_lost = self.job.state == FlowJobState::Uncertain
+            && !is_forgotten
             && self.job.received_as.is_some()
             && self.job.checksums.is_none();
         if self.job.state != FlowJobState::Failed {
@@ -455,6 +469,10 @@ impl<'a> StoredJob<'a> {
             event.extend(self.failure_event());
         }
         let mut next = if is_lost { Next::Removed } else { self.taken() };
+        if is_forgotten && self.job.is_timeless() {
+            // The next run learns the content, so that later versions are fetched.
+            next = Next::Taken(Taken::default());
+        }
         if let Some(aside) = self.job.moved_to.as_deref().filter(|_| !self.flow.plan.is_fetching())
             // The row knows that the source is back only after the next attempt.
             && self.source_at(&self.source_path())?.is_none()

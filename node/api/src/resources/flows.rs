@@ -115,6 +115,10 @@ impl ResourceSettings for FlowSettings {
         is_stopped_by_loss(old) || !has_changed_uses
     }
 
+    async fn check_change(engines: &Engines, old: &Resource, _: Option<&Resource>) -> Result<(), Error> {
+        engines.lifecycle.flows.prepare_change(old).await
+    }
+
     fn note_patched(engines: &Engines, old: &Resource, new: &Resource, enables: bool) {
         // A flow that was disabled permits the login itself, before its first job.
         if enables

@@ -39,6 +39,13 @@ const say = wordsOf("jobs", {
     "A newer file has replaced this version. The flow will not deliver this version.",
     "Eine neuere Datei hat diese Version ersetzt. Der Ablauf stellt diese Version nicht mehr zu.",
   ],
+  allArrived: ["All uncertain files have arrived", "Alle ungewissen Dateien sind angekommen"],
+  resendAll: ["Send all uncertain files again", "Alle ungewissen Dateien erneut senden"],
+  giveUpAll: ["Give up all uncertain jobs", "Alle ungewissen Aufträge aufgeben"],
+  forEach: [
+    "This applies to each uncertain file ({total}): {text}",
+    "Das gilt für jede ungewisse Datei ({total}): {text}",
+  ],
   giveUp: ["Give up", "Aufgeben"],
   giveUpTitle: ["Give up {name}?", "{name} aufgeben?"],
   giveUpText: [
@@ -70,6 +77,27 @@ function reasonCell({ path, message, reason, movedTo, nextAttemptAt }) {
  */
 export function jobsSection(id, at, current) {
   const route = `${at.routeOf(id)}/jobs`;
+  /**
+   * Returns the action that makes one decision for all uncertain jobs. A restore can leave thousands.
+   * @param {string} icon
+   * @param {string} label
+   * @param {string} text
+   * @param {(jobRoute: string) => Promise<unknown>} decide
+   */
+  const forAll = (icon, label, text, decide) => {
+    const run = async () => {
+      const { items } = await readPages(`${route}?state=uncertain`, Infinity);
+      if (!(await confirm(label, say("forEach", { total: items.length, text }), label))) return;
+      for (const job of items) await decide(`${route}/${job.id}`);
+    };
+    return { icon, label, isDangerous: true, run: () => at.run(run) };
+  };
+  const actionsForAll = () => [
+    current()?.to.target
+      ? forAll("check", say("allArrived"), say("arrivedText"), (job) => call("POST", `${job}/confirm`))
+      : forAll("close", say("giveUpAll"), say("giveUpText"), (job) => call("DELETE", job)),
+    forAll("restore", say("resendAll"), say("resendText"), (job) => call("POST", `${job}/retry`)),
+  ];
   /** @param {Item} job */
   const actions = (job) => {
     if (job.state === "running") return [];
@@ -92,6 +120,7 @@ export function jobsSection(id, at, current) {
       ...(canConfirm ? [{ icon: "check", label: say("arrived"), run: () => at.run(confirmArrival) }] : []),
       { icon: "restore", label: say(isUncertain ? "resend" : "retry"), run: () => at.run(retry) },
       { icon: "close", label: say("giveUp"), isDangerous: true, run: () => at.run(giveUp) },
+      ...(isUncertain && current()?.status.uncertain > 1 ? actionsForAll() : []),
     ];
   };
   /** @type {import("./resource_types.js").Column[]} */
