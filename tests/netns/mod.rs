@@ -18,6 +18,7 @@ mod load;
 mod machines;
 mod member;
 mod net;
+mod restored;
 mod sick_disks;
 pub(crate) mod site;
 mod sites;

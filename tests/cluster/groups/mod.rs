@@ -1,5 +1,6 @@
 //! Tests of groups: copies of every file on several nodes, and failover.
 
+mod backups;
 mod catch_up;
 mod damage;
 mod failover;

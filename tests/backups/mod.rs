@@ -1,0 +1,10 @@
+//! Tests of the backups in a bucket, of `filegrid restore`, and of the fence against the old machine.
+
+pub(crate) mod bucket;
+mod costs;
+mod damage;
+mod fence;
+pub(crate) mod kit;
+mod last_seconds;
+mod protection;
+pub(crate) mod requests;

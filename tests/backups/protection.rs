@@ -1,0 +1,207 @@
+//! How an operator protects an installation, and learns that backups have ended.
+
+use std::process::Command;
+
+use filegrid_harness::process::{assert_success, run};
+use filegrid_harness::{Server, built_programs, poll, poll_for};
+use serde_json::{Value, json};
+
+use super::bucket::Bucket;
+use super::kit::SETTINGS;
+use super::requests::{create, entries, get, items, protect, put, send, wait_until_saved};
+
+const CREDENTIALS: [(&str, &str); 2] = [("AWS_ACCESS_KEY_ID", "id"), ("AWS_SECRET_ACCESS_KEY", "secret")];
+
+/// Runs `filegridctl`, asserts its exit code, and returns what it has printed.
+#[track_caller]
+fn ctl(node: &Server, arguments: &[&str], code: i32) -> String {
+    let mut command = Command::new(built_programs::directory().join("filegridctl"));
+    command.env_clear().envs(CREDENTIALS);
+    command.env(
+        "FILEGRIDCTL_ADMIN",
+        format!("127.0.0.1:{}", node.port_of("admin")),
+    );
+    let output = run(command
+        .env("FILEGRIDCTL_OPERATOR_TOKEN", node.operator_token())
+        .args(arguments));
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert_eq!(output.status.code(), Some(code), "{text}");
+    text
+}
+
+fn target_id(node: &Server) -> String {
+    items(node, "/admin/targets")[0]["id"]
+        .as_str()
+        .unwrap()
+        .to_owned()
+}
+
+#[track_caller]
+fn wait_for_text(node: &Server, route: &str, text: &str) {
+    poll_for(|| get(node, route).to_string(), |body| body.contains(text));
+}
+
+#[test]
+fn one_command_protects_and_prints_a_restore_command_that_works() {
+    let (bucket, node) = (Bucket::start(), Server::start());
+    put(&node, &["/a"]);
+    let endpoint = &bucket.restore_options()[1];
+    let protect = |code| ctl(&node, &["protect", "s3://files/anna's site", endpoint], code);
+    assert!(ctl(&node, &["backups"], 1).contains("run filegridctl protect"));
+    bucket.refuse(|_, _| true);
+    assert!(protect(1).contains("cannot use the bucket"));
+    assert!(items(&node, "/admin/targets").is_empty());
+
+    bucket.refuse(|_, _| false);
+    let text = protect(0);
+    assert!(text.contains("secrets key"), "{text}");
+    assert_eq!(protect(0), text);
+    assert_eq!(items(&node, "/admin/targets").len(), 1);
+    wait_until_saved(&node);
+    assert!(ctl(&node, &["backups"], 0).contains("last backup 20"));
+    poll(|| get(&node, "/admin/status")["lastBackupAt"].is_i64());
+    assert!(node.metric("filegrid_backup_timestamp_seconds") > 0.0);
+    assert!(ctl(&node, &["reclaim"], 1).contains("superseded"));
+
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::copy(node.data().join("secrets.key"), directory.path().join("KEY_FILE")).unwrap();
+    let mut shell = Command::new("/bin/sh");
+    shell
+        .current_dir(directory.path())
+        .envs(CREDENTIALS)
+        .env("PATH", built_programs::directory());
+    assert_success(&run(
+        shell.args(["-c", &format!("{} --check", text.lines().last().unwrap())])
+    ));
+}
+
+#[test]
+fn protection_survives_other_changes_and_ends_visibly() {
+    let (bucket, mut node) = (Bucket::start(), Server::start());
+    node.allow_log("backup");
+    protect(&node, &bucket);
+    let id = target_id(&node);
+    let route = format!("/admin/targets/{id}");
+    assert_eq!(
+        send(&node, "PATCH", &route, &json!({"name": "other"}))["protects"],
+        true
+    );
+    for (method, body) in [
+        ("PATCH", json!({"enabled": false})),
+        ("PATCH", json!({"protects": false})),
+        ("DELETE", Value::Null),
+    ] {
+        ctl(&node, &["protect", &id], 0);
+        wait_for_text(&node, "/admin/backups", r#""isProtected":true"#);
+        send(&node, method, &route, &body);
+        assert_eq!(get(&node, "/admin/backups")["isProtected"], false);
+        wait_for_text(&node, "/admin/backups", node.association());
+    }
+}
+
+#[test]
+fn only_a_readable_unreserved_bucket_of_the_operator_protects() {
+    let (bucket, node) = (Bucket::start(), Server::start_with(&SETTINGS));
+    let with = |name: &str, value: &str| {
+        let mut fields = bucket.target();
+        (fields["protects"], fields[name]) = (true.into(), value.into());
+        fields
+    };
+    let directory = json!({"name": "a", "kind": "directory", "path": node.data(), "protects": true});
+    let mut replies = vec![(
+        node.json(&node.token, "/targets", &with("name", "a")),
+        "of the operator",
+    )];
+    for (fields, reason) in [
+        (with("storageClass", "GLACIER"), "not cold"),
+        (with("association", node.association()), "reserved"),
+        (directory, "only a bucket"),
+    ] {
+        for route in ["/admin/targets", "/admin/backups/protect"] {
+            replies.push((
+                node.ask_admin(node.operator_token(), "POST", route, &fields),
+                reason,
+            ));
+        }
+    }
+    for (reply, reason) in replies {
+        assert!(
+            reply.status == 400 && reply.text().contains(reason),
+            "{}",
+            reply.text()
+        );
+    }
+    assert!(bucket.writes().is_empty());
+}
+
+#[test]
+fn tenants_reach_no_backup_through_a_protecting_target() {
+    let (bucket, mut node) = (Bucket::start(), Server::start());
+    node.allow_log(" WARN ");
+    put(&node, &["/a", "/out/b", "/out/.filegrid/contents/planted"]);
+    protect(&node, &bucket);
+    assert!(items(&node, "/targets").is_empty());
+    let (target, local) = (target_id(&node), json!({"path": "/in"}));
+    let fetch = |path: &str| {
+        let from = json!({"target": target, "path": path});
+        json!({"from": from, "to": local, "schedule": "0 0 1 1 *", "exclude": []})
+    };
+    for path in [".filegrid", ".filegrid/contents", "../.filegrid/state"] {
+        for (route, fields) in [
+            ("/flows", fetch(&format!("/{path}"))),
+            (
+                "/flows",
+                json!({"from": local, "to": {"target": target, "path": format!("/{path}")}}),
+            ),
+            ("/mirrors", json!({"path": "/", "target": target, "prefix": path})),
+        ] {
+            assert_eq!(node.json(&node.token, route, &fields).status, 400, "{fields}");
+        }
+    }
+
+    let own = node.association();
+    let contents = || bucket.store.keys(&format!("{own}/.filegrid/contents/"));
+    let saved = contents();
+    assert_eq!(saved.len(), 3);
+    bucket.store.insert(&format!("{own}/foreign"), b"1").unwrap();
+    let flow = format!("/flows/{}", create(&node, "/flows", &fetch("/")));
+    assert_eq!(items(&node, "/targets").len(), 1);
+    let preview = send(&node, "POST", &format!("{flow}/preview"), &json!({})).to_string();
+    assert!(
+        preview.contains("foreign") && !preview.contains(".filegrid"),
+        "{preview}"
+    );
+    send(&node, "DELETE", &flow, &Value::Null);
+
+    create(
+        &node,
+        "/mirrors?confirm=true",
+        &json!({"path": "/out", "target": target, "mode": "bucket"}),
+    );
+    poll(|| node.get("/out/foreign").status == 200 && bucket.store.content(&format!("{own}/b")).is_some());
+    assert_eq!(entries(&node, "/out/.filegrid/contents").len(), 1);
+    let now = contents();
+    assert!(
+        saved.iter().all(|key| now.contains(key)) && !now.concat().contains("planted"),
+        "{now:?}"
+    );
+}
+
+#[test]
+fn a_second_association_does_not_end_backups_silently() {
+    let (bucket, mut node) = (Bucket::start(), Server::start_with(&SETTINGS));
+    node.allow_log("backup");
+    let target = create(&node, "/targets", &bucket.target());
+    create(&node, "/mirrors", &json!({"path": "/", "target": target}));
+    wait_until_saved(&node);
+    create(&node, "/admin/associations", &json!({"name": "second"}));
+    wait_for_text(&node, "/admin/jobs", r#""kind":"backup""#);
+    wait_for_text(&node, "/admin/status", "FilegridBackupStale");
+    assert!(ctl(&node, &["jobs"], 1).contains("filegridctl protect"));
+    let text = ctl(&node, &["backups"], 1);
+    assert!(
+        text.contains(node.association()) && text.contains("second"),
+        "{text}"
+    );
+    assert!(items(&node, "/jobs").iter().all(|job| job["kind"] != "backup"));
+}
