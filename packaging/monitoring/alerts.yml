@@ -322,7 +322,7 @@ groups:
         annotations:
           summary: A mirror on {{ $labels.instance }} is more than an hour behind
           description: Find it with "filegridctl mirror list", and the reason with "filegridctl mirror show".
-          runbook_url: file:///usr/share/doc/filegrid/docs/guides/survive-a-lost-disk.md#prepare
+          runbook_url: file:///usr/share/doc/filegrid/docs/api/mirrors.md#status
 
       - alert: FilegridBucketBacklog
         expr: filegrid_mirror_unsent_age_milliseconds > 900000
@@ -386,6 +386,24 @@ groups:
           summary: "{{ $value }} jobs on {{ $labels.instance }} have been failing for long"
           description: Run "filegridctl jobs", which has the cause and the remedy of each job.
           runbook_url: file:///usr/share/doc/filegrid/docs/api/jobs.md#stuck-jobs
+
+      - alert: FilegridBackupStale
+        expr: filegrid_backup_stale > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "A backup of {{ $labels.instance }} is overdue, so a restore would lose recent changes"
+          description: Run "filegridctl backups", which has the cause.
+          runbook_url: file:///usr/share/doc/filegrid/docs/guides/back-up-and-restore.md#protect-the-installation
+
+      - alert: FilegridSuperseded
+        expr: filegrid_superseded > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "A restored server has claimed the buckets of {{ $labels.instance }}"
+          description: Stop this installation. Or stop the restored server, and run "filegridctl reclaim".
+          runbook_url: file:///usr/share/doc/filegrid/docs/guides/back-up-and-restore.md#restore-from-the-bucket
 
       - alert: FilegridFlowStuck
         expr: filegrid_flows_stuck > 0

@@ -52,6 +52,8 @@ tests:
       - {series: 'filegrid_flows_stuck{instance="a"}', values: 0x1500}
       - {series: 'filegrid_jobs_stopped{instance="a"}', values: 0x1500}
       - {series: 'filegrid_jobs_stuck{instance="a"}', values: 0x1500}
+      - {series: 'filegrid_backup_stale{instance="a"}', values: 0x1500}
+      - {series: 'filegrid_superseded{instance="a"}', values: 0x1500}
       - {series: 'filegrid_certificate_expiry_timestamp_seconds{instance="a",file="c"}', values: 5e6x1500}
       - {series: 'filegrid_certificate_expiry_timestamp_seconds{instance="a",file="short"}', values: 4e5x1500}
       - {series: 'filegrid_certificate_warning_timestamp_seconds{instance="a",file="short"}', values: 3e5x1500}
@@ -107,6 +109,8 @@ tests:
       - {series: 'filegrid_flows_stuck{instance="a"}', values: 0x190 1x10}
       - {series: 'filegrid_jobs_stopped{instance="a"}', values: 0x190 1x10}
       - {series: 'filegrid_jobs_stuck{instance="a"}', values: 0x190 1x10}
+      - {series: 'filegrid_backup_stale{instance="a"}', values: 0x190 1x10}
+      - {series: 'filegrid_superseded{instance="a"}', values: 0x190 1x10}
       - {series: 'filegrid_certificate_expiry_timestamp_seconds{instance="a",file="c"}', values: 1e6x200}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
@@ -131,6 +135,8 @@ tests:
           - {labels: '{alertname="FilegridHistoryDropped"}', value: 1}
           - {labels: '{alertname="FilegridJobsStopped"}', value: 1}
           - {labels: '{alertname="FilegridJobsStuck"}', value: 1}
+          - {labels: '{alertname="FilegridBackupStale"}', value: 1}
+          - {labels: '{alertname="FilegridSuperseded"}', value: 1}
           - {labels: '{alertname="FilegridLoginsBlocked"}', value: 1}
           - {labels: '{alertname="FilegridMemberDisk"}', value: 1}
           - {labels: '{alertname="FilegridBucketBacklog"}', value: 1}

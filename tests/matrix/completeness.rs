@@ -111,6 +111,9 @@ const WITHOUT_FILES: &str = "
     GET PATCH /admin/nodes/{id}
     GET /admin/nodes/{id}/may-stop
     GET /admin/lost
+    GET /admin/backups
+    POST /admin/backups/protect
+    POST /admin/backups/reclaim
     POST /admin/clock/confirm
     POST /admin/registry/confirm
     GET /admin/cluster-version

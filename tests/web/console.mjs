@@ -7,6 +7,7 @@
 
 import { withBrowser } from "./browser.mjs";
 import { checkAutomation } from "./console_automation.mjs";
+import { checkBackups } from "./console_backups.mjs";
 import { checkCustomers } from "./console_customers.mjs";
 import { checkCluster, checkNodes, checkOutage } from "./console_nodes.mjs";
 import { checkRoles } from "./console_roles.mjs";
@@ -21,6 +22,7 @@ const GROUPS = {
   support: checkSupport,
   automation: checkAutomation,
   roles: checkRoles,
+  backups: checkBackups,
 };
 
 await withBrowser(GROUPS[group]);

@@ -1,13 +1,21 @@
 //! Tests of the operator's console.
 
+use std::net::TcpListener;
+use std::process::Command;
+use std::sync::Arc;
+
 use filegrid_harness::Server;
 use filegrid_harness::process::{assert_success, run};
+use filegrid_test_s3::{Request, Store, refuse, serve_connection};
 
 use super::{script, url};
 
 /// Runs one group of the checks in `console.mjs`, on a node with further settings.
 fn check(group: &str, settings: &[(&str, &str)]) {
-    let mut node = script("console.mjs");
+    check_with(&mut script("console.mjs"), group, settings);
+}
+
+fn check_with(node: &mut Command, group: &str, settings: &[(&str, &str)]) {
     let targets = tempfile::tempdir().unwrap();
     let common = [
         ("WEBHOOK_NETWORKS", "127.0.0.0/8"),
@@ -51,4 +59,26 @@ fn operators_manage_targets_and_watch_automation() {
 #[ignore = "needs node, chromium-headless-shell, npm:playwright-core, npm:axe-core"]
 fn operators_admit_colleagues_with_roles() {
     check("roles", &[]);
+}
+
+#[test]
+#[ignore = "needs node, chromium-headless-shell, npm:playwright-core, npm:axe-core"]
+fn one_form_protects_the_installation() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = Arc::new(Store::open(&directory.path().join("objects")).unwrap());
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let endpoint = format!("http://{}", listener.local_addr().unwrap());
+    let respond = move |request: &Request, body: &[u8]| {
+        if request.key.starts_with("closed/") {
+            return Ok(refuse("403 Forbidden", "AccessDenied"));
+        }
+        store.respond(request, body)
+    };
+    std::thread::spawn(move || {
+        for stream in listener.incoming().flatten() {
+            let respond = respond.clone();
+            std::thread::spawn(move || serve_connection(stream, respond));
+        }
+    });
+    check_with(script("console.mjs").env("ENDPOINT", endpoint), "backups", &[]);
 }

@@ -189,6 +189,18 @@ impl AdminClient {
         node.send_json(node.agent.post(node.url(path)), object)
     }
 
+    /// Works like [`Self::create`] for a request that may take longer.
+    pub(crate) fn create_within(
+        &self,
+        path: &str,
+        object: &Value,
+        timeout: Duration,
+    ) -> Result<Value, String> {
+        let node = self.node()?;
+        let request = node.agent.post(node.url(path)).config();
+        node.send_json(request.timeout_global(Some(timeout)).build(), object)
+    }
+
     /// Sends new values of an object, and returns the JSON of the response.
     pub(crate) fn update(&self, path: &str, change: &Value) -> Result<Value, String> {
         let node = self.node()?;

@@ -42,6 +42,7 @@ use crate::client::OperatorClient;
 use crate::mirror::RefreshOptions;
 use crate::nodes::parse_node;
 use crate::output::CommandOutput;
+use crate::protection::ProtectOptions;
 use crate::transfer::{PullOptions, PushOptions};
 use crate::{backup, init, settings, user};
 
@@ -77,6 +78,19 @@ enum Topic {
     /// Manage the groups: the data of each node, with its copies on others.
     #[command(subcommand)]
     Group(Group),
+    /// Back up all present and future associations to a bucket, continuously.
+    ///
+    /// The node tests the bucket first. Credentials come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY,
+    /// AZURE_STORAGE_ACCOUNT_KEY, AZURE_STORAGE_SAS_TOKEN or GOOGLE_SERVICE_ACCOUNT_KEY. Without them, a known
+    /// bucket keeps its credentials, and a new one is used with those of the nodes.
+    Protect(ProtectOptions),
+    /// Show the last backups at storage targets, and what a restore would not bring back.
+    /// Exits with 1 unless the installation is protected and all backups work.
+    Backups,
+    /// Take the buckets back from a restored server that has superseded this installation.
+    ///
+    /// Stop that server first. All flows here are disabled, because it may have delivered their files.
+    Reclaim,
     /// Write the state of the cluster to a file: accounts, tree and positions of the nodes.
     Backup {
         /// New file; an existing one is not replaced.
@@ -412,6 +426,9 @@ impl Cli {
         match &self.topic {
             Topic::Cluster(command) => self.cluster(command),
             Topic::Backup { file } => self.with_client(async |operator| operator.backup(file).await),
+            Topic::Protect(options) => options.run(&self.admin_client()?),
+            Topic::Backups => self.admin_client()?.show_backups(),
+            Topic::Reclaim => self.admin_client()?.reclaim(),
             Topic::Verify { file } => backup::verify(file),
             Topic::Restore { file, data, members } => backup::restore(file, data, members),
             Topic::Fsck { node, wait } => {

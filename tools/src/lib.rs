@@ -31,6 +31,7 @@ pub mod nodes;
 pub mod output;
 mod pending_work;
 mod pgp_keys;
+mod protection;
 pub mod rebalance;
 pub mod session;
 pub mod settings;

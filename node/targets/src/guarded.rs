@@ -94,6 +94,24 @@ impl TargetSettings {
         cold.iter().any(|cold| cold.eq_ignore_ascii_case(class))
     }
 
+    /// Refuses a target that cannot protect the installation.
+    pub(super) fn check_protection(&self, is_operators: bool) -> Result<(), String> {
+        let reason = match self.kind {
+            _ if !is_operators => "only a target of the operator can protect the installation",
+            TargetKind::Sftp(_) | TargetKind::Ftp(_) | TargetKind::Directory(_) => {
+                "only a bucket can protect the installation; choose the kind s3, azure or gcs"
+            }
+            _ if self.has_cold_class() => {
+                "a restore needs readable objects; choose a storageClass that is not cold"
+            }
+            _ if self.association.is_some() => {
+                "a target that is reserved for one association cannot protect all"
+            }
+            TargetKind::S3(_) | TargetKind::Azure(_) | TargetKind::Gcs(_) => return Ok(()),
+        };
+        Err(format!("protects: {reason}"))
+    }
+
     /// Refuses a target that cannot hold the only content of the files of a bucket mirror.
     ///
     /// # Errors

@@ -21,7 +21,10 @@ pub fn is_internal(key: &str) -> bool {
         || pairs.any(|pair| {
             matches!(
                 pair,
-                (INTERNAL_DIRECTORY, "archive" | "backups" | "held" | "staging")
+                (
+                    INTERNAL_DIRECTORY,
+                    "archive" | "backups" | "contents" | "epochs" | "held" | "staging" | "state"
+                )
             )
         })
 }

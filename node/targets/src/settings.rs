@@ -47,6 +47,9 @@ pub struct TargetSettings {
     /// The only association that may use a target of the operator, without a directory of its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub association: Option<AssociationId>,
+    /// True if a target of the operator receives the backups and contents of all associations.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub protects: bool,
 }
 
 /// Kind and address of a storage target.
@@ -297,6 +300,9 @@ impl TargetSettings {
                 return Err("storageClass: only object stores have storage classes".to_owned());
             }
             check_word("storageClass", class)?;
+        }
+        if self.protects {
+            self.check_protection(is_operators)?;
         }
         match &self.kind {
             TargetKind::S3(target) => target.check(credentials, is_operators),

@@ -27,6 +27,7 @@ pub mod registry;
 pub mod rpc;
 pub mod safe_text;
 pub mod service_manager;
+pub mod target_url;
 pub mod tasks;
 pub mod text_file;
 pub mod threads;

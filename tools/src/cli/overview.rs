@@ -73,10 +73,13 @@ pub(super) fn list_jobs(client: &AdminClient) -> Result<CommandOutput, String> {
             "/health/remedy",
         ]
         .map(|pointer| text_at(job, pointer));
+        let owner = if association.is_empty() {
+            String::new()
+        } else {
+            format!(" ({id}) of {association}")
+        };
         let since = time_at(job, "/health/failingSince").unwrap_or_default();
-        format!(
-            "{kind} {description} ({id}) of {association}: {state} since {since}\n    {cause}\n    {remedy}\n"
-        )
+        format!("{kind} {description}{owner}: {state} since {since}\n    {cause}\n    {remedy}\n")
     };
     let all_is_well = "all jobs work";
     let mut output = output(&client.get("/admin/jobs")?, "jobs", line, all_is_well);

@@ -4,6 +4,7 @@
 
 mod accounts;
 mod associations;
+mod backups;
 mod bin;
 mod clock;
 mod cluster_version;

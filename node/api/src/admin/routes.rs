@@ -152,6 +152,8 @@ fn cluster() -> Vec<Route<Admin>> {
         ),
         RULES.open("POST", "/admin/clock/confirm", Admin::confirm_clock),
         process.open("POST", "/admin/registry/confirm", Admin::confirm_registry),
+        RULES.open(GET, "/admin/backups", Admin::read_backups),
+        RULES.open("POST", "/admin/backups/reclaim", Admin::reclaim_buckets),
         lost.open(GET, "/admin/lost", Admin::list_lost),
         sessions.open(GET, "/admin/sessions", Admin::list_sessions),
         process.open("DELETE", "/admin/sessions/{id}", Admin::end_session),

@@ -44,11 +44,13 @@ struct ReplicaJson {
 }
 
 #[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
 struct StatusPage {
     #[serde(flatten)]
     page: Page<StatusJson>,
     verdict: Verdict,
     members: Vec<MemberJson>,
+    last_backup_at: Option<i64>,
 }
 
 /// Member of the metadata cluster.
@@ -199,6 +201,10 @@ impl Admin {
             is_reachable: member.activity != Activity::Silent,
         });
         let members = members.collect();
+        let last_backup_at = all
+            .values()
+            .filter_map(|status| status.report.as_ref()?.last_backup_at)
+            .max();
         let page = Page::whole(all.into_values().collect());
         self.json_of(
             exchange,
@@ -206,6 +212,7 @@ impl Admin {
                 page,
                 verdict,
                 members,
+                last_backup_at,
             },
         )
         .await

@@ -43,7 +43,7 @@ pub(crate) enum Job<'r> {
 pub struct JobOverview {
     /// Its kind, such as `flow`.
     pub kind: &'static str,
-    /// ID of the webhook or resource; nil for the recovery of the association.
+    /// ID of the webhook or resource; nil for a recovery and for backups.
     pub id: Uuid,
     /// Text by which people know it.
     pub description: String,
@@ -70,6 +70,26 @@ pub struct JobOverview {
     /// Scope of those who manage its kind.
     #[serde(skip)]
     scope: Scope,
+}
+
+impl JobOverview {
+    /// Describes a job that no user has created.
+    fn built_in(kind: &'static str, health: JobHealth) -> Self {
+        Self {
+            kind,
+            id: Uuid::nil(),
+            description: String::new(),
+            is_stuck: health.is_stuck(clock::now_ms()),
+            health,
+            next_deadline: None,
+            association_key: None,
+            root: "/".to_owned(),
+            paths: Vec::new(),
+            has_lost_owner: false,
+            is_enabled: true,
+            scope: Scope::MirrorManage,
+        }
+    }
 }
 
 impl<'r> Job<'r> {
@@ -291,20 +311,11 @@ impl Engines {
         let recovery = has_mirrors
             .then(|| self.lifecycle.recovery_health(association))
             .transpose()?;
-        all.extend(recovery.filter(JobHealth::has_fault).map(|health| JobOverview {
-            kind: "recovery",
-            id: Uuid::nil(),
-            description: String::new(),
-            is_stuck: health.is_stuck(clock::now_ms()),
-            health,
-            next_deadline: None,
-            association_key: None,
-            root: "/".to_owned(),
-            paths: Vec::new(),
-            has_lost_owner: false,
-            is_enabled: true,
-            scope: Scope::MirrorManage,
-        }));
+        all.extend(
+            recovery
+                .filter(JobHealth::has_fault)
+                .map(|health| JobOverview::built_in("recovery", health)),
+        );
         Ok(all)
     }
 }
@@ -375,6 +386,14 @@ impl Admin {
                 };
                 page.items.push(serde_json::to_value(job).map_err(internal)?);
             }
+        }
+        let backups = self.engines.lifecycle.backups.health();
+        if backups.has_fault() && crate::request::query::last(exchange.head(), "association")?.is_none() {
+            let job = JobOverview {
+                description: format!("node {:016x}", self.cluster.node()),
+                ..JobOverview::built_in("backup", backups)
+            };
+            page.items.push(serde_json::to_value(job).map_err(internal)?);
         }
         page.items
             .sort_by_key(|job| job.pointer("/health/failingSince").and_then(Value::as_i64));

@@ -257,7 +257,11 @@ impl<'a> ResourceAccess<'a> {
         self.submit_creation(author, resource).await
     }
 
-    async fn submit_creation(&self, author: Author, resource: Resource) -> Result<Resource, Error> {
+    pub(super) async fn submit_creation(
+        &self,
+        author: Author,
+        resource: Resource,
+    ) -> Result<Resource, Error> {
         let created = self
             .registrar
             .create_resource(author, resource.clone(), |others| {
@@ -445,7 +449,7 @@ impl<'a> ResourceAccess<'a> {
     }
 
     /// Applies a request to a resource.
-    fn apply<S: ResourceSettings>(
+    pub(super) fn apply<S: ResourceSettings>(
         &self,
         resource: &mut Resource,
         request: ResourceRequest,

@@ -11,6 +11,7 @@ use filegrid_http::exchange::Exchange;
 use super::access::ResourceAccess;
 use super::json::ResourceJson;
 use super::kind::ResourceSettings;
+use super::protection::is_unlisted;
 use crate::Api;
 use crate::jobs::{Job, description_of};
 use crate::limits::{RESOURCES_PAGE_BYTES, RESOURCES_PAGE_COUNT};
@@ -102,7 +103,9 @@ async fn list<S: ResourceSettings>(
     let (mut page, mut last) = (PageWriter::new(exchange)?, None);
     for resource in all.iter().skip(skipped) {
         exchange.files()?.pace().await?;
-        if !resources.sees::<S>(resource) {
+        if !resources.sees::<S>(resource)
+            || is_unlisted(&api.registrar.current(), principal.association, resource)
+        {
             continue;
         }
         if has_pages::<S>() && page.has_reached(RESOURCES_PAGE_COUNT, RESOURCES_PAGE_BYTES) {

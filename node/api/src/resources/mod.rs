@@ -18,6 +18,7 @@ mod keys;
 mod kind;
 mod mirrors;
 mod operator;
+mod protection;
 mod providers;
 mod retention;
 mod room;

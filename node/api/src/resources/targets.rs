@@ -44,7 +44,7 @@ impl ResourceSettings for TargetSettings {
     const SCOPE: Scope = Scope::TargetManage;
     const OPERATOR: OperatorRole = OperatorRole::Owner;
     const SHARED_FIELDS: &'static [&'static str] = &["name", "kind", "storageClass"];
-    const UNSTORED_DEFAULTS: &'static [&'static str] = &["association"];
+    const UNSTORED_DEFAULTS: &'static [&'static str] = &["association", "protects"];
     const NAME_FIELD: Option<&'static str> = Some("name");
 
     fn actions(rules: RouteRules) -> Vec<Route<Api>> {
@@ -52,7 +52,12 @@ impl ResourceSettings for TargetSettings {
     }
 
     fn operator_actions(rules: RouteRules) -> Vec<Route<Admin>> {
-        vec![rules.open("POST", "/admin/targets/{id}/test", test_for_operator)]
+        vec![
+            rules.open("POST", "/admin/targets/{id}/test", test_for_operator),
+            rules
+                .only(&["target"])
+                .open("POST", "/admin/backups/protect", super::protection::protect),
+        ]
     }
 
     fn complete(&mut self, _: i64) {

@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use super::disk_split::DiskSplit;
 use super::{
-    ClientProtocol, Counter, Counters, GroupHealth, Health, LoginOutcome, ReplicaFault, total, total_via,
+    BackupHealth, ClientProtocol, Counter, Counters, GroupHealth, Health, LoginOutcome, ReplicaFault, total,
+    total_via,
 };
 use crate::{clock, trusted_clock};
 
@@ -60,6 +61,9 @@ pub struct NodeReport {
     /// Those of the group that lacks most; `None` without groups.
     copies: Option<CopiesReport>,
     traffic: Vec<TrafficReport>,
+    /// Time of the newest backup by a group of this node, in Unix milliseconds.
+    #[serde(default)]
+    pub last_backup_at: Option<i64>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -213,6 +217,7 @@ impl Health {
         }
         let mut alarms = alarms_of_groups(&self.groups());
         alarms.extend(self.alarms_of_state());
+        alarms.extend(alarm_of_backups(self.totals().backups));
         alarms.extend(alarms_of_replicas());
         let now = Sample::take(self.usable_bytes());
         alarms.extend(alarms_of_counters(&self.samples.lock(), &now));
@@ -377,8 +382,20 @@ impl Health {
                 in_sync: group.in_sync,
             }),
             traffic: traffic.collect(),
+            last_backup_at: self.totals().backups.last_backup_ms,
         }
     }
+}
+
+fn alarm_of_backups(backups: BackupHealth) -> Option<Alarm> {
+    if backups.is_superseded {
+        let text = "a restored server has claimed the buckets, so mirrors, flows, retention and backups have stopped";
+        return Some(Alarm::critical("FilegridSuperseded", text));
+    }
+    let text = "a backup is overdue, so a restore would lose recent changes";
+    backups
+        .is_stale
+        .then(|| Alarm::warning("FilegridBackupStale", text))
 }
 
 fn alarms_of_replicas() -> impl Iterator<Item = Alarm> {

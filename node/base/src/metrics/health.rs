@@ -9,8 +9,8 @@ use std::time::Instant;
 
 use parking_lot::Mutex;
 
-use super::JobCounts;
 use super::alarms::Sample;
+use super::{BackupHealth, JobCounts};
 use crate::limits::WRITE_AGE_MAX_MS;
 
 /// State of a log, updated several times a second.
@@ -231,6 +231,7 @@ pub struct Health {
     mirrors: Mutex<MirrorHealth>,
     flows: Mutex<FlowHealth>,
     jobs: Mutex<JobCounts>,
+    pub(super) backups: Mutex<BackupHealth>,
     /// Time at which each present alarm was first seen, in Unix milliseconds.
     pub(super) alarm_times: Mutex<BTreeMap<String, i64>>,
     /// Usage by shard.
@@ -270,6 +271,7 @@ impl Health {
             mirrors: Mutex::default(),
             flows: Mutex::default(),
             jobs: Mutex::default(),
+            backups: Mutex::default(),
             alarm_times: Mutex::default(),
             usage: Mutex::default(),
         })
@@ -427,6 +429,11 @@ impl Health {
     /// Returns these numbers.
     pub fn jobs(&self) -> JobCounts {
         *self.jobs.lock()
+    }
+
+    /// Sets the state of the backups of this group.
+    pub fn note_backups(&self, backups: BackupHealth) {
+        *self.backups.lock() = backups;
     }
 
     /// Sets the state of the flows.

@@ -28,7 +28,7 @@ pub use self::health::{
 pub use self::histogram::Histogram;
 pub use self::openmetrics::{CONTENT_TYPE, text};
 pub use self::replica_fault::{RaisedFault, ReplicaFault};
-pub use self::totals::JobCounts;
+pub use self::totals::{BackupHealth, JobCounts};
 
 /// Monotonic counter with a single writing thread.
 #[derive(Debug, Default)]

@@ -16,8 +16,8 @@ use super::disk_split::DiskSplit;
 use super::histogram::Collected;
 use super::totals::Totals;
 use super::{
-    ALL, ClientProtocol, Counter, Counters, DeliveryOutcome, FlowHealth, GroupHealth, Health, LogHealth,
-    LoginOutcome, MirrorHealth, MirrorOutcome, ReplicaFault, UsageHealth, ViaCounters, total,
+    ALL, BackupHealth, ClientProtocol, Counter, Counters, DeliveryOutcome, FlowHealth, GroupHealth, Health,
+    LogHealth, LoginOutcome, MirrorHealth, MirrorOutcome, ReplicaFault, UsageHealth, ViaCounters, total,
 };
 
 /// Content type of [`text`].
@@ -87,6 +87,7 @@ impl Collector for NodeCollector {
         usage(&mut to, &sums.usage)?;
         mirrors(&mut to, &sums.mirrors)?;
         flows(&mut to, &sums.flows)?;
+        backups(&mut to, &sums.backups)?;
         let help = "Webhooks, flows and other jobs that do nothing although no user has disabled them";
         gauge(&mut to, "jobs_stopped", help, None, sums.jobs.stopped)?;
         let help = "Webhooks, flows and other jobs that have been failing, or waiting for a person, for long";
@@ -250,6 +251,18 @@ fn usage(to: &mut DescriptorEncoder<'_>, usage: &UsageHealth) -> fmt::Result {
     gauge(to, "bin", help, BYTES, usage.bin_bytes)?;
     let help = "Bytes of uploads that clients can continue";
     gauge(to, "unfinished_uploads", help, BYTES, usage.upload_bytes)
+}
+
+fn backups(to: &mut DescriptorEncoder<'_>, backups: &BackupHealth) -> fmt::Result {
+    let help = "Time of the last backup at a storage target, or 0";
+    let seconds = backups.last_backup_ms.unwrap_or(0).unsigned_abs() / 1000;
+    gauge(to, "backup_timestamp", help, Some(&Unit::Seconds), seconds)?;
+    let help = "1 while a backup is overdue";
+    gauge(to, "backup_stale", help, None, backups.is_stale.into())?;
+    let help = "Associations that a restore would not bring back";
+    gauge(to, "unprotected_associations", help, None, backups.unprotected)?;
+    let help = "1 while a restored server has claimed the buckets of this installation";
+    gauge(to, "superseded", help, None, backups.is_superseded.into())
 }
 
 fn flows(to: &mut DescriptorEncoder<'_>, flows: &FlowHealth) -> fmt::Result {

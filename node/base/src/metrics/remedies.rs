@@ -32,6 +32,8 @@ pub(super) fn remedy_for(name: &str) -> &'static str {
         | "MirrorBacklog" | "MirrorDeletesHeld" | "MirrorConflicts" | "BucketBacklog" | "BucketFilesLost" => {
             "run filegridctl jobs, which has the cause of each job"
         }
+        "BackupStale" => "run filegridctl backups, which has the cause",
+        "Superseded" => "stop this installation; or stop the restored server, and run filegridctl reclaim",
         "HistoryDropped" => "raise historyMaxBytes of that association",
         "UploadsUnconfirmed" => "restore the files from the bin",
         "CertificateExpires" => "replace the certificate, and reload the node",

@@ -13,6 +13,19 @@ pub struct JobCounts {
     pub stuck: u64,
 }
 
+/// State of the backups at storage targets.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct BackupHealth {
+    /// Time of the last backup in Unix milliseconds.
+    pub last_backup_ms: Option<i64>,
+    /// A backup is due, and cannot be written.
+    pub is_stale: bool,
+    /// A restored installation has claimed the buckets.
+    pub is_superseded: bool,
+    /// Associations that a restore would not bring back.
+    pub unprotected: u64,
+}
+
 /// Sums of the amounts of all groups, and the greatest of their lags.
 #[derive(Debug, Default)]
 pub(super) struct Totals {
@@ -23,6 +36,7 @@ pub(super) struct Totals {
     pub mirrors: MirrorHealth,
     pub flows: FlowHealth,
     pub jobs: JobCounts,
+    pub backups: BackupHealth,
     /// Reason why one of the groups refuses uploads.
     pub shortage: Option<Shortage>,
     /// Age of the oldest unfinished write, in milliseconds.
@@ -70,6 +84,14 @@ impl Totals {
             unsent_age_ms: sum.unsent_age_ms.max(mirrors.unsent_age_ms),
             cached_bytes: sum.cached_bytes + mirrors.cached_bytes,
             lost_files: sum.lost_files + mirrors.lost_files,
+        };
+        let (sum, backups) = (self.backups, *group.backups.lock());
+        self.backups = BackupHealth {
+            // An idle group writes nothing, so its older time is no fault.
+            last_backup_ms: sum.last_backup_ms.max(backups.last_backup_ms),
+            is_stale: sum.is_stale || backups.is_stale,
+            is_superseded: sum.is_superseded || backups.is_superseded,
+            unprotected: sum.unprotected + backups.unprotected,
         };
         self.jobs.stopped += group.jobs().stopped;
         self.jobs.stuck += group.jobs().stuck;

@@ -39,6 +39,9 @@ const GERMAN = {
   FilegridFlowStuck: "ein Ablauf kann seine Dateien nicht finden oder nicht abschließen",
   FilegridJobsStopped: "Aufgaben sind angehalten, etwa weil ihr Besitzer ein Recht verloren hat",
   FilegridJobsStuck: "Aufgaben scheitern seit Langem",
+  FilegridBackupStale: "eine Sicherung ist überfällig, daher verlöre eine Wiederherstellung die letzten Änderungen",
+  FilegridSuperseded:
+    "ein wiederhergestellter Server hat die Buckets übernommen; Spiegel, Abläufe, Aufbewahrung und Sicherungen ruhen",
   FilegridHistoryDropped: "ein Verlauf hat Ereignisse vorzeitig verworfen",
   FilegridUploadsUnconfirmed:
     "FTP-Uploads wurden nicht veröffentlicht: im Papierkorb nachsehen und PublishUnconfirmed für ihr Konto setzen",

@@ -2,6 +2,7 @@
 
 import { failuresTable } from "./console_activity.js";
 import { troublesOf, withGroupAlarmsOnce } from "./console_alarms.js";
+import { backupsSection } from "./console_backups.js";
 import { associationLink, associationName, learnNames, rememberNames, withNames } from "./console_names.js";
 import { catchUpsOf, machineCards, withMembers } from "./console_nodes.js";
 import { consoleView, countedBytes, explain, tiles } from "./console_parts.js";
@@ -101,6 +102,7 @@ function verdictOf({ verdict: { copies, spareMachines }, items }) {
  */
 function customerJobLink(job) {
   const { name, href } = jobLink(job, "#");
+  if (job.kind === "backup") return { name, href };
   return {
     name: `${associationName(job.associationKey)}: ${name}`,
     href: ["target", "key"].includes(job.kind) ? `#associations/${job.associationKey}` : href,
@@ -200,6 +202,7 @@ export function overviewView(opener) {
   const parts = [
     { root: warnings.root, refresh: checkNodes },
     { root: needs.root },
+    backupsSection((action) => view.run(action)),
     { root: today.root, refresh: readToday },
     { root: machinesSection.root },
     trafficSection(t("traffic"), { route: "/admin/traffic", historyHref: "#history" }, (action) => view.run(action)),

@@ -42,11 +42,12 @@ const say = wordsOf("health", {
   kind_mirror: ["Mirror", "Spiegel"],
   kind_retention: ["Retention rule", "Aufbewahrungsregel"],
   kind_target: ["Target", "Ziel"],
+  kind_backup: ["Backup", "Sicherung"],
   kind_recovery: ["Recovery of lost files", "Wiederherstellung"],
 });
 
 /** @type {Record<string, string>} */
-const PAGES = { retention: "retention", recovery: "mirrors" };
+const PAGES = { retention: "retention", recovery: "mirrors", backup: "targets" };
 
 const kindOf = (/** @type {Item} */ job) => job.kind.split(" ")[0];
 
@@ -119,7 +120,7 @@ export function healthFacts(health) {
  */
 export function jobLink(job, prefix) {
   const name = say.has(`kind_${kindOf(job)}`) ? say(`kind_${kindOf(job)}`) : job.kind;
-  if (job.kind === "recovery") return { name, href: prefix + pageOf(job) };
+  if (["recovery", "backup"].includes(job.kind)) return { name, href: prefix + pageOf(job) };
   return { name: `${name} ${say("quoted", { name: job.description })}`, href: `${prefix}${pageOf(job)}/${job.id}` };
 }
 

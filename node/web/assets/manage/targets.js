@@ -23,8 +23,8 @@ const say = wordsOf("targets", {
     "Seine Zugangsdaten werden gelöscht. Dateien dort bleiben.",
   ],
   disableText: [
-    "Mirrors, archives and flows that use it stop.",
-    "Spiegel, Archive und Abläufe, die es nutzen, halten an.",
+    "Mirrors, archives, flows and backups that use it stop.",
+    "Spiegel, Archive, Abläufe und Sicherungen, die es nutzen, halten an.",
   ],
   kind_sftp: ["SFTP server", "SFTP-Server"],
   kind_ftp: ["FTP server", "FTP-Server"],
@@ -90,6 +90,11 @@ const say = wordsOf("targets", {
   associationHint: [
     "Only that association can use the target, and it reaches all files there. Otherwise each gets its own folder.",
     "Nur dieser Kunde kann das Ziel nutzen, und erreicht dort alle Dateien. Sonst erhält jeder einen eigenen Ordner.",
+  ],
+  protects: ["Protects this installation", "Schützt diese Installation"],
+  protectsHint: [
+    "It receives backups and files of all associations. A restore also needs the secrets key.",
+    "Es erhält Sicherungen und Dateien aller Kunden. Eine Wiederherstellung braucht auch die Datei secrets.key.",
   ],
   storageClass: ["Storage class", "Speicherklasse"],
   maxBytesPerSecond: ["Upload speed", "Upload-Tempo"],
@@ -168,6 +173,7 @@ function settings({ site }, target) {
     ...["accountKey", "sasToken"].map((name) => only("azure", name, secret, narrow)),
     only("gcs", "serviceAccountKey", { type: "lines", isSecret: true, toApi: parseKey }),
     site.isOperator && { name: "association", ...more },
+    site.isOperator && only(STORES, "protects", more, { type: "flag" }),
     { name: "prefix", ...more, ...narrow },
     { name: "maxBytesPerSecond", type: "size", unit: "MB", suffix: "/s", ...more, ...narrow },
     only(STORES, "storageClass", more, narrow, { placeholder: say("usual") }),

@@ -1,6 +1,7 @@
 //! Resources: storage targets, mirrors, retention rules, share links, flows, providers and others.
 //!
-//! The registry stores the settings as text, which only nodes interpret, except for [`Resource::reserved_for`].
+//! The registry stores the settings as text, which only nodes interpret, except for [`Resource::reserved_for`] and
+//! [`Resource::protects`].
 
 use filegrid_tree::AssociationId;
 use serde::{Deserialize, Serialize};
@@ -124,6 +125,17 @@ impl Resource {
         // The settings are compact JSON. A quote inside a text is escaped, so only the key matches.
         let (_, value) = self.settings.split_once("\"association\":\"")?;
         value.split('"').next()?.parse().ok()
+    }
+
+    /// Returns true for a target that receives the backups and contents of all associations.
+    ///
+    /// The target may be disabled.
+    #[must_use]
+    pub fn protects(&self) -> bool {
+        self.kind == ResourceKind::Target
+            && self.association.is_nil()
+            && self.settings.contains("\"protects\":true")
+            && self.reserved_for().is_none()
     }
 
     /// Returns true if an association owns the resource, or the operator offers it to that association.

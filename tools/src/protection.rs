@@ -1,0 +1,174 @@
+//! `protect`, `backups` and `reclaim`: backups of the whole installation in a bucket.
+
+use std::time::Duration;
+
+use clap::Args;
+use filegrid_common::calendar::rfc3339;
+use filegrid_common::target_url::{self, TargetFields};
+use serde::Deserialize;
+use serde_json::json;
+use uuid::Uuid;
+
+use crate::admin_client::{AdminClient, read};
+use crate::history::text_at;
+use crate::output::CommandOutput;
+
+/// Time for the node's test of a bucket, which takes up to 75 seconds.
+const TEST_TIMEOUT: Duration = Duration::from_secs(120);
+/// Credentials, each with its kind of target and its variable.
+const CREDENTIALS: [(&str, &str, &str); 5] = [
+    ("s3", "accessKeyId", "AWS_ACCESS_KEY_ID"),
+    ("s3", "secretAccessKey", "AWS_SECRET_ACCESS_KEY"),
+    ("azure", "accountKey", "AZURE_STORAGE_ACCOUNT_KEY"),
+    ("azure", "sasToken", "AZURE_STORAGE_SAS_TOKEN"),
+    ("gcs", "serviceAccountKey", "GOOGLE_SERVICE_ACCOUNT_KEY"),
+];
+
+#[derive(Debug, Args)]
+pub(crate) struct ProtectOptions {
+    /// Bucket: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, azure://ACCOUNT/CONTAINER/PREFIX,
+    /// a TOML file with the fields of a target, or the ID of a target of the operator.
+    url: String,
+    /// Another field of the target, for example endpoint=https://s3.example.com. Can be repeated.
+    #[arg(long, value_name = "FIELD=VALUE")]
+    set: Vec<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct BackupsInfo {
+    is_protected: bool,
+    is_current: bool,
+    is_superseded: bool,
+    targets: Vec<TargetInfo>,
+    unprotected: Vec<UnprotectedInfo>,
+    unavailable_nodes: Vec<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct TargetInfo {
+    id: Uuid,
+    name: String,
+    protects: bool,
+    last_backup_at: Option<i64>,
+    error: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct UnprotectedInfo {
+    association: String,
+    name: String,
+    reason: String,
+}
+
+impl ProtectOptions {
+    pub(crate) fn run(&self, client: &AdminClient) -> Result<CommandOutput, String> {
+        let (query, fields) = match Uuid::try_parse(&self.url) {
+            Ok(id) if self.set.is_empty() => (format!("?target={id}"), TargetFields::new()),
+            Ok(_) => return Err("--set needs the URL of a bucket, not the ID of a target".to_owned()),
+            Err(_) => {
+                let mut fields = target_url::read_fields(&self.url, &self.set)?;
+                add_credentials(&mut fields)?;
+                (String::new(), fields)
+            }
+        };
+        let reply = client.create_within(
+            &format!("/admin/backups/protect{query}"),
+            &json!(fields),
+            TEST_TIMEOUT,
+        )?;
+        let [name, command] = ["/target/name", "/restoreCommand"].map(|field| text_at(&reply, field));
+        let text = format!(
+            "The bucket works. The target {name:?} receives all present and future associations.\n\
+             \"filegridctl backups\" shows when everything has arrived.\n\n\
+             Keep a copy of the secrets key (DATA/secrets.key, or the file in the setting secrets_key)\n\
+             away from these machines and from the bucket. No backup can be restored without it.\n\n\
+             To restore, set the credentials of the bucket and run this command. Add --check to test it.\n\n  \
+             {command}\n"
+        );
+        Ok(CommandOutput::new(text, reply))
+    }
+}
+
+/// Adds the credentials from variables that other programs use too, unless the fields contain some.
+fn add_credentials(fields: &mut TargetFields) -> Result<(), String> {
+    if CREDENTIALS
+        .iter()
+        .any(|(_, field, _)| fields.contains_key(*field))
+    {
+        return Ok(());
+    }
+    let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
+    for (kind, field, name) in CREDENTIALS {
+        if fields.get("kind").is_some_and(|own| own == kind)
+            && let Some(value) = variable(name)
+        {
+            fields.insert(field.to_owned(), value.into());
+        }
+    }
+    if fields.contains_key("accessKeyId") && variable("AWS_SESSION_TOKEN").is_some() {
+        return Err(
+            "cannot store credentials that expire: set a permanent access key, and unset AWS_SESSION_TOKEN"
+                .to_owned(),
+        );
+    }
+    Ok(())
+}
+
+impl BackupsInfo {
+    fn verdict(&self) -> &'static str {
+        if self.is_superseded {
+            "superseded: a restored server has claimed the buckets; see filegridctl reclaim --help"
+        } else if !self.unavailable_nodes.is_empty() {
+            "unknown: some nodes do not reply"
+        } else if self.is_protected && self.is_current {
+            "protected: everything is saved"
+        } else if self.is_protected {
+            "protected: changes are on their way to the bucket"
+        } else if self.targets.iter().any(|target| target.protects) {
+            "not protected: the backup is incomplete"
+        } else {
+            "not protected: run filegridctl protect s3://BUCKET/PREFIX"
+        }
+    }
+}
+
+impl AdminClient {
+    /// Shows the backups. The exit status is 1 unless the installation is protected and all targets work.
+    pub(crate) fn show_backups(&self) -> Result<CommandOutput, String> {
+        let json = self.get("/admin/backups")?;
+        let info: BackupsInfo = read(&json)?;
+        let mut lines = vec![info.verdict().to_owned()];
+        for target in &info.targets {
+            let time = target.last_backup_at.map_or("no backup yet".to_owned(), |at| {
+                format!("last backup {}", rfc3339(at))
+            });
+            lines.push(format!("target {:?} ({}): {time}", target.name, target.id));
+            lines.extend(target.error.iter().map(|error| format!("    {error}")));
+        }
+        for one in &info.unprotected {
+            lines.push(format!(
+                "a restore would not bring back {:?} ({}): {}",
+                one.name, one.association, one.reason
+            ));
+        }
+        for node in &info.unavailable_nodes {
+            lines.push(format!("node {node} does not reply: its backups are unknown"));
+        }
+        let has_error = info.targets.iter().any(|target| target.error.is_some());
+        Ok(CommandOutput {
+            text: lines.join("\n") + "\n",
+            json,
+            status: u8::from(has_error || !info.is_protected),
+        })
+    }
+
+    /// Takes the buckets back from a restored server.
+    pub(crate) fn reclaim(&self) -> Result<CommandOutput, String> {
+        self.post("/admin/backups/reclaim")?;
+        let text =
+            "this installation takes its buckets back; its flows are disabled, so check and enable them\n";
+        Ok(CommandOutput::new(text.to_owned(), json!({"reclaimed": true})))
+    }
+}
