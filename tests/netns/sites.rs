@@ -66,7 +66,7 @@ fn restore_members(site: &mut Site) {
     first.start(Program::Member);
 }
 
-/// Loses all machines, and follows the first four steps of "Restore a whole site".
+/// Loses all machines, and follows the first three steps of "Restore a whole site".
 fn restore_site(site: &mut Site) {
     site.machines.iter_mut().for_each(|machine| machine.switch_off());
     for index in [0, 1] {

@@ -25,7 +25,7 @@ PROFTPD_TLS = str(TARGET / "debian/usr/lib/proftpd/mod_tls.so")
 SYSTEM = {
     **{name: name for name in ["cadaver", "curl", "file", "git", "lftp", "litmus", "mmdebstrap", "npm", "oathtool"]},
     **{name: name for name in ["faketime", "openssl", "runc", "skopeo", "sq", "sshfs", "strace", "unzip", "zip"]},
-    **{name: name for name in ["busybox", "ffmpeg"]},
+    **{name: name for name in ["busybox", "ffmpeg", "fscrypt"]},
     **dict.fromkeys(["scp", "sftp", "ssh", "ssh-keygen", "ssh-keyscan"], "openssh-client"),
     **dict.fromkeys(["java", "javac"], "default-jdk-headless"),
     **dict.fromkeys(["ncftpget", "ncftpput"], "ncftp"),

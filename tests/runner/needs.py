@@ -15,8 +15,9 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 # In CI a link to the cache. Installed programs remember their paths, which must not depend on the checkout.
 TARGET = (ROOT / "target").resolve()
-# Needs that a file meets, because PATH cannot find them: libraries, and a program that an older version hides.
+# Needs that a file meets, because PATH cannot find them: kernel features, libraries, and a hidden program.
 FILES = {
+    "ext4-encryption": Path("/sys/fs/ext4/features/encryption"),
     "jsch": TARGET / "debian/usr/share/java/jsch.jar",
     "phpseclib": TARGET / "debian/usr/share/php/phpseclib/autoload.php",
     "rclone-current": TARGET / "conda/bin/rclone",

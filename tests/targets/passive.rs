@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use filegrid_harness::limits::set_limits;
-use filegrid_harness::process::{Running, assert_success};
+use filegrid_harness::process::assert_success;
 use filegrid_harness::receiver::Receiver;
 use filegrid_harness::{Server, blobs, poll, poll_eq};
 use serde_json::{Value, json};
@@ -14,7 +14,6 @@ use crate::targets::damaged_reads::{Site, files};
 use crate::targets::recovery::with_node_of_cluster;
 use crate::targets::servers::TargetServer;
 
-const GUIDE: &str = include_str!("../../docs/guides/back-up-and-restore.md");
 /// Messages of a node whose member is new.
 const NEW_MEMBER_MESSAGES: [&str; 2] = [
     "the metadata cluster has lost its registry",
@@ -168,51 +167,4 @@ fn a_passive_node_restores_no_cold_object() {
             refused.text().contains("a passive node restores nothing")
         });
     }
-}
-
-#[test]
-#[ignore = "needs curl"]
-fn the_guide_restores_a_single_file() {
-    let section = GUIDE
-        .split("\n## ")
-        .find(|section| section.starts_with("Restore single files"));
-    let scripts = section.unwrap().split("```sh\n").skip(1);
-    let scripts: Vec<_> = scripts.map(|rest| rest.split_once("```").unwrap().0).collect();
-    let [start, download, remove] = scripts.as_slice() else {
-        panic!("the section has other scripts")
-    };
-    let mut node = Server::start();
-    node.put("/in/report.pdf", b"report");
-    let backup = back_up(&mut node);
-    let directory = backup.path();
-    std::fs::remove_file(directory.join("data/ports.json")).unwrap();
-    let bash = |script: &str, port: u64| {
-        let script = script
-            .replace("/backup/filegrid-2026-12-24", "data")
-            .replace("filegrid --passive", "exec filegrid --passive")
-            .replace("filegrid ", concat!(env!("CARGO_BIN_EXE_filegrid"), " "))
-            .replace(":8180", &format!(":{port}"));
-        let mut bash = Command::new("bash");
-        bash.args(["-euo", "pipefail", "-c", &script])
-            .current_dir(directory);
-        let settings = [
-            ("SHARDS", "1"),
-            ("LOG_SEGMENT_MIB", "8"),
-            ("LOW_WATER_MIB", "1"),
-            ("LOG", "error"),
-        ];
-        bash.envs(settings.map(|(key, value)| (format!("FILEGRID_{key}"), value)));
-        bash.env("NO_PROXY", "127.0.0.1");
-        bash
-    };
-    let (passive, ports) = (
-        Running(bash(start, 0).spawn().unwrap()),
-        directory.join("copy/ports.json"),
-    );
-    poll(|| ports.exists());
-    let ports: Value = serde_json::from_slice(&std::fs::read(ports).unwrap()).unwrap();
-    assert_success(&bash(download, ports["http"].as_u64().unwrap()).output().unwrap());
-    assert_eq!(std::fs::read(directory.join("report.pdf")).unwrap(), b"report");
-    drop(passive);
-    assert_success(&bash(remove, 0).output().unwrap());
 }

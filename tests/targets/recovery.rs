@@ -12,9 +12,19 @@ use filegrid_harness::signal::{self, Signal};
 use filegrid_harness::{Server, built_programs, poll, poll_eq, random_bytes, until};
 use serde_json::{Value, json};
 
+use crate::targets::backup_guide::{GUIDE, scripts_of};
 use crate::targets::servers::TargetServer;
 
-const GUIDE: &str = include_str!("../../docs/guides/survive-a-lost-disk.md");
+/// Script that mirrors the whole tree to a target of the operator.
+const MIRROR: &str = r#"OPERATOR_TOKEN=TOKEN
+TARGET=$(curl -fsS http://127.0.0.1:8081/admin/targets -H "Authorization: Bearer $OPERATOR_TOKEN" --json \
+  '{"name":"backup","kind":"s3","endpoint":"https://s3.example.com","bucket":"files",
+    "accessKeyId":"ID","secretAccessKey":"SECRET"}' | sed 's/.*"id":"\([^"]*\)".*/\1/')
+TOKEN=$(curl -fsS http://127.0.0.1:8080/apiaccess/auth \
+  -d "AssociationKey=ASSOCIATION_KEY" -d "AccessKey=ACCESS_KEY" -d "SecretKey=SECRET_KEY" |
+  sed 's/.*"token":"\([^"]*\)".*/\1/')
+curl -fsS http://127.0.0.1:8080/mirrors -H "Authorization: Bearer $TOKEN" --json \
+  '{"path":"/","exclude":[],"target":"'$TARGET'"}'"#;
 /// Messages of a node that has lost its files.
 const LOSS_MESSAGES: [&str; 6] = [
     "another start has had this number",
@@ -25,15 +35,11 @@ const LOSS_MESSAGES: [&str; 6] = [
     "metadata cluster unreachable",
 ];
 
-/// Returns the scripts of the guide.
+/// Returns a script that creates a mirror, and the guide's scripts that keep the key and restore.
 pub(crate) fn scripts() -> Vec<String> {
-    let mut scripts = Vec::new();
-    let mut lines = GUIDE.lines().map(str::trim);
-    while lines.any(|line| line == "```sh") {
-        let script: Vec<_> = lines.by_ref().take_while(|line| *line != "```").collect();
-        scripts.push(script.join("\n"));
-    }
-    scripts
+    let [variables, _, keep_key, _] = scripts_of(GUIDE, "Protect the installation");
+    let [restore] = scripts_of(GUIDE, "Restore from the bucket");
+    vec![MIRROR.to_owned(), keep_key, format!("{variables}\n{restore}")]
 }
 
 /// Runs a script of the guide beside `DATA`, with the addresses and keys of these servers.
