@@ -14,6 +14,7 @@
 //! | `hash_pool`, `password_cache`, `imported_passwords` | checks of passwords |
 //! | `login_throttle`, `failed_logins` | delays after failed logins |
 //! | `registry_cache`, `registry_file` | this node's copy of the registry, in memory and on disk |
+//! | `seen_epochs` | whether a restored server has superseded this node |
 //! | `registry_writer`, `registry_inbox`, `bootstrap` | changes of the registry; its first content |
 //! | `secret_box`, `key_ring`, `key_agreement` | encrypted secrets; the secrets keys; the check that nodes share them |
 //! | `signing_keys` | keys of tokens |
@@ -52,6 +53,7 @@ mod registry_rollback;
 mod registry_writer;
 mod second_factor;
 mod secret_box;
+mod seen_epochs;
 pub mod session_log;
 mod signed_link;
 mod signing_keys;

@@ -22,6 +22,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::registry_file::{self, StoredRegistry};
 use super::registry_rollback::Rollback;
+use super::seen_epochs::SeenEpochs;
 use super::user_limits::UserLimits;
 use crate::limits::{
     CONTACT_LOST_RETRY_S, FAILOVER_RETRY_S, MOVE_POLL, MOVE_WAIT_MAX, PROCESS_REGISTRY_WAIT,
@@ -54,6 +55,7 @@ pub struct RegistryCache {
     writes: Mutex<()>,
     /// `None` for a group behind the front.
     saved: Option<Mutex<Saved>>,
+    pub(crate) seen_epochs: Mutex<SeenEpochs>,
 }
 
 /// State that the registries of one process share.
@@ -100,6 +102,7 @@ impl RegistryCache {
             contact_timeout_ms: AtomicI64::new(i64::MAX),
             writes: Mutex::default(),
             saved: Some(Mutex::new(Saved { copy, confirmed_ms })),
+            seen_epochs: Mutex::default(),
         }))
     }
 
@@ -128,6 +131,7 @@ impl RegistryCache {
             contact_timeout_ms: AtomicI64::new(i64::MAX),
             writes: Mutex::default(),
             saved: None,
+            seen_epochs: Mutex::default(),
         })
     }
 
@@ -162,6 +166,12 @@ impl RegistryCache {
         let (sender, changes) = mpsc::channel(0);
         lock(&self.process.subscribers).push(sender);
         changes
+    }
+
+    /// Lets all that follow the registry look at it again.
+    pub(crate) fn announce_change(&self) {
+        self.version.fetch_add(1, Ordering::AcqRel);
+        self.notify();
     }
 
     fn notify(&self) {
@@ -302,7 +312,7 @@ impl RegistryCache {
         UserLimits::of(&self.current.load(), association, account)
     }
 
-    /// Returns a number that rises with every change of the registry.
+    /// Returns a number that rises with every change of the registry, or of the epochs seen at buckets.
     #[must_use]
     pub fn version(&self) -> u64 {
         self.version.load(Ordering::Acquire)

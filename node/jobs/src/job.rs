@@ -2,7 +2,7 @@
 //!
 //! The right is that of the association's home node, in the generation in which the job has started. It is suspended
 //! while the node is cut off from the cluster or from its backups, because another node may have taken its place,
-//! and in the last phases of a move.
+//! and in the last phases of a move. Jobs that change targets are also suspended while the node is superseded.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use filegrid_auth::RegistryCache;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
-use filegrid_common::registry::{MovePhase, Registry};
+use filegrid_common::registry::{MovePhase, NO_NODE, Registry};
 use filegrid_store::Notice;
 use futures::task::AtomicWaker;
 use parking_lot::{Mutex, MutexGuard};
@@ -96,7 +96,10 @@ impl<K: JobKind> Control<K> {
 }
 
 /// Returns the generation of the home node of a job's association; `None` if that is another node.
-fn home_generation(registry: &Registry, key: JobKey, node: u64) -> Option<u64> {
+fn home_generation<K: JobKind>(registry: &Registry, key: JobKey, node: u64) -> Option<u64> {
+    if K::RUNS_FOR_NODE && key.association.is_nil() {
+        return (node != NO_NODE).then_some(0);
+    }
     let home = registry.association_state(key.association)?.association().home;
     let is_home = registry.is_home_node(key.association, node);
     is_home.then(|| home.map_or(0, |home| home.generation))
@@ -113,7 +116,7 @@ impl<K: JobKind> Job<K> {
         let current = registry.current();
         Some(Self {
             key,
-            generation: home_generation(&current, key, node)?,
+            generation: home_generation::<K>(&current, key, node)?,
             is_initial,
             control: Mutex::new(Control {
                 checked: None,
@@ -144,9 +147,12 @@ impl<K: JobKind> Job<K> {
             return control;
         }
         let registry = self.registry.current();
-        let right = if home_generation(&registry, self.key, self.node) != Some(self.generation) {
+        let association = self.key.association;
+        let is_fenced = K::CHANGES_TARGETS
+            && (self.registry.awaits_epochs(association) || self.registry.is_superseded(association));
+        let right = if home_generation::<K>(&registry, self.key, self.node) != Some(self.generation) {
             Right::Lost
-        } else if is_cut_off || registry.has_reached(self.key.association, MovePhase::Frozen) {
+        } else if is_cut_off || is_fenced || registry.has_reached(association, MovePhase::Frozen) {
             Right::Suspended
         } else {
             Right::Held

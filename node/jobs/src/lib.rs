@@ -59,6 +59,10 @@ pub trait JobKind: Send + Sync + Sized + 'static {
     ///
     /// The registry and the clock are surely right by then.
     const CLEANS_AT_START: bool = true;
+    /// True if the jobs are suspended while another installation has claimed their buckets.
+    const CHANGES_TARGETS: bool = false;
+    /// True if a job with the nil association runs on each node that has files, in generation 0.
+    const RUNS_FOR_NODE: bool = false;
 
     /// Part of the registry whose change a job must notice.
     type Settings: Clone + PartialEq + Send;

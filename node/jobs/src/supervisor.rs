@@ -43,6 +43,10 @@ const RESTART_BACKOFF: Backoff = Backoff::new(Duration::from_secs(5), RESTART_DE
 /// It exceeds their timeouts for requests in flight and the last write.
 const STOP_TIMEOUT: Duration = Duration::from_secs(7);
 
+const SUPERSEDED_CAUSE: &str = "a server that was restored from a backup has superseded this one";
+const SUPERSEDED_REMEDY: &str =
+    "use the restored server, or ask the operator to stop it and to run `filegridctl reclaim` here";
+
 /// Runs the jobs of a kind on this node. All threads share it.
 pub struct Supervisor<K: JobKind> {
     /// State that the jobs share.
@@ -144,6 +148,16 @@ impl<K: JobKind> Supervisor<K> {
                 owed: health.owed,
                 ..JobHealth::default()
             };
+        } else if self.is_superseded(key) {
+            let fault = Fault::new(
+                Subject::Job,
+                JobState::Stopped,
+                SUPERSEDED_CAUSE,
+                SUPERSEDED_REMEDY,
+            );
+            // A mirror without known changes reports the present time as its last success.
+            health.last_success_at = None;
+            health = health.with_faults(vec![fault]);
         } else if !health.has_fault() && jobs.iter().flatten().any(|job| job.is_unsteady()) {
             // The error may name paths of the node.
             let (cause, remedy) = ("the node cannot run it", "ask the operator to read the log");
@@ -178,6 +192,34 @@ impl<K: JobKind> Supervisor<K> {
         Ok(health)
     }
 
+    fn is_superseded(&self, key: JobKey) -> bool {
+        K::CHANGES_TARGETS && self.registry.is_superseded(key.association)
+    }
+
+    /// Checks that no other installation has claimed the buckets of a job.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Conflict`], with the remedy.
+    pub fn check_not_superseded(&self, key: JobKey) -> Result<(), Error> {
+        if self.is_superseded(key) {
+            let (name, id) = (K::NAME, key.id);
+            return Err(Error::Conflict(format!(
+                "cannot use the {name} {id}: {SUPERSEDED_CAUSE}; {SUPERSEDED_REMEDY}"
+            )));
+        }
+        Ok(())
+    }
+
+    /// Waits for the first look at the claims after a start, on any thread.
+    async fn wait_for_epochs(&self, key: JobKey) {
+        let is_awaited = || K::CHANGES_TARGETS && self.registry.awaits_epochs(key.association);
+        if is_awaited() {
+            let mut changes = self.registry.subscribe();
+            while is_awaited() && changes.next().await.is_some() {}
+        }
+    }
+
     /// Sends a request to a job, and waits for the reply.
     ///
     /// # Errors
@@ -188,6 +230,7 @@ impl<K: JobKind> Supervisor<K> {
         key: JobKey,
         request: impl FnOnce(oneshot::Sender<Result<T, Error>>) -> K::Request,
     ) -> Result<T, Error> {
+        self.wait_for_epochs(key).await;
         let (job, (reply, response)) = (self.job(key), oneshot::channel());
         if job
             .as_ref()
@@ -196,6 +239,7 @@ impl<K: JobKind> Supervisor<K> {
         {
             return response;
         }
+        self.check_not_superseded(key)?;
         if job.is_none_or(|job| job.has_failed()) && !self.table.lock().is_closed {
             let (name, id) = (K::NAME, key.id);
             return Err(Error::Conflict(format!(

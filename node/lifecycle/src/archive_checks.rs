@@ -61,6 +61,7 @@ impl ArchiveChecks {
 
 impl JobKind for ArchiveChecks {
     const NAME: &'static str = "check of an archive";
+    const CHANGES_TARGETS: bool = true;
     const CLEANS_AT_START: bool = false;
 
     /// Revision of the target.
@@ -313,7 +314,7 @@ impl Check<'_> {
                 association,
                 mirror: None,
             },
-            path,
+            path: Some(path),
             row: &row,
             parts_in_memory: 1,
             guard: None,

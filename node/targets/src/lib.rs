@@ -16,11 +16,14 @@
 //! | `partner` | the same targets as flows use them: files with their own names, and no repeated request |
 //! | `login_gate` | the stop of a target after a refused login |
 //! | `upload_rate` | the limit of the bandwidth |
-//! | `read_only` | the refusal of all changes, for a passive node |
+//! | `fence` | claims at buckets, by which a restored server stops the installation that it replaces |
+//! | `admission` | the check before each change: by the fence, or the refusal on a passive node |
 //! | `error` | failures in words for people |
 
+mod admission;
 mod bucket;
 mod error;
+mod fence;
 mod filesystem;
 mod ftp_client;
 mod guarded;
@@ -28,7 +31,6 @@ mod login_gate;
 mod open_target;
 mod partner;
 mod place;
-mod read_only;
 mod reader;
 mod settings;
 mod sftp_client;
@@ -54,6 +56,8 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use uuid::Uuid;
 
+use self::admission::Admission;
+use self::fence::Fence;
 use self::login_gate::{LoginGate, TargetLogins};
 use self::open_target::OpenContext;
 
@@ -121,6 +125,9 @@ pub struct Targets {
     testing: Mutex<HashSet<AssociationId>>,
     /// Result of the last test of each target, with the revision that was tested.
     tests: Mutex<HashMap<Uuid, (u64, LastTest)>>,
+    fence: Mutex<Fence>,
+    /// Lets open targets reach the fence.
+    this: Weak<Self>,
 }
 
 /// Association that uses a target, and the ID of the target.
@@ -144,7 +151,7 @@ impl Targets {
     pub fn new(options: TargetOptions) -> Result<Arc<Self>, String> {
         let connector = Connector::new(options.networks, options.proxy, options.ca.as_deref())
             .map_err(|error| format!("outbound_ca: {error}"))?;
-        Ok(Arc::new(Self {
+        Ok(Arc::new_cyclic(|this| Self {
             registry: options.registry,
             secrets: options.secrets,
             operators_connector: connector.with_networks(AllowedNetworks::all()),
@@ -157,6 +164,8 @@ impl Targets {
             rows: OnceLock::new(),
             testing: Mutex::default(),
             tests: Mutex::default(),
+            fence: Mutex::default(),
+            this: Weak::clone(this),
         }))
     }
 
@@ -252,6 +261,8 @@ impl Targets {
         let target = OpenTarget::new(settings, &credentials, &context)?;
         Ok(if self.is_read_only {
             target.into_read_only()
+        } else if target.has_metadata() {
+            target.with_admission(Admission::Fenced(Weak::clone(&self.this), resource.id))
         } else {
             target
         })

@@ -15,6 +15,7 @@ use object_store::path::Path;
 use tokio::sync::Semaphore;
 use uuid::Uuid;
 
+use crate::admission::{Admission, AdmittingStore, passive_error};
 use crate::bucket::conditional::ConditionalStore;
 use crate::bucket::http_client::ObjectClient;
 use crate::bucket::{BucketStore, OwnRequests};
@@ -23,7 +24,6 @@ use crate::filesystem::{Directory, FileStore, FileSystem};
 use crate::ftp_client::FtpFiles;
 use crate::login_gate::LoginGate;
 use crate::partner::{FilePartner, FileServer, GatedPartner, ObjectPartner, Partner};
-use crate::read_only::{ReadOnlyStore, passive_error};
 use crate::settings::{TargetCredentials, TargetKind, TargetSettings};
 use crate::sftp_client::{RemoteFiles, SeenHostKey, SftpConnection};
 use crate::{GuardedBucket, INTERNAL_DIRECTORY};
@@ -49,6 +49,9 @@ pub struct OpenTarget {
     pub parts: Arc<dyn MultipartStore>,
     /// Settings of the target.
     pub settings: TargetSettings,
+    /// The same objects without the fence, for the claim and for the test of the target.
+    pub(super) unfenced: Arc<dyn ObjectStore>,
+    pub(super) admission: Admission,
     /// The same objects, if the target is an object store.
     bucket: Option<Arc<BucketStore>>,
     /// The same objects as a bucket mirror changes them.
@@ -104,6 +107,8 @@ impl OpenTarget {
                 id: context.id,
                 store: store.clone(),
                 parts: store.clone(),
+                unfenced: store.clone(),
+                admission: Admission::Free,
                 partner: crate::simulated::open_partner(&settings).map(gated),
                 gate: gate.clone(),
                 settings,
@@ -155,6 +160,8 @@ impl OpenTarget {
         };
         Ok(Self {
             id: context.id,
+            unfenced: Arc::clone(&stores.objects),
+            admission: Admission::Free,
             store: stores.objects,
             parts: stores.parts,
             settings,
@@ -170,19 +177,30 @@ impl OpenTarget {
         })
     }
 
-    /// Removes every way to change something at the target.
-    pub(super) fn into_read_only(self) -> Self {
-        let store = Arc::new(ReadOnlyStore {
-            objects: Some(self.store),
-            refusal: passive_error(),
+    /// Lets a rule decide on each change of an object.
+    pub(super) fn with_admission(self, admission: Admission) -> Self {
+        let store = Arc::new(AdmittingStore {
+            objects: Ok(self.store),
+            parts: Ok(self.parts),
+            admission: admission.clone(),
         });
         Self {
             store: store.clone(),
             parts: store,
+            admission,
+            ..self
+        }
+    }
+
+    /// Removes every way to change something at the target.
+    pub(super) fn into_read_only(self) -> Self {
+        let target = self.with_admission(Admission::Refused(passive_error()));
+        Self {
+            unfenced: Arc::clone(&target.store),
             bucket: None,
             conditional: None,
             is_read_only: true,
-            ..self
+            ..target
         }
     }
 
@@ -225,6 +243,11 @@ impl OpenTarget {
     ///
     /// On a passive node, and as [`TargetSettings::check_bucket_mode`].
     pub fn guarded(&self) -> Result<&dyn GuardedBucket, TargetError> {
+        self.unfenced_bucket()?;
+        Ok(self)
+    }
+
+    pub(super) fn unfenced_bucket(&self) -> Result<&dyn GuardedBucket, TargetError> {
         if self.is_read_only {
             return Err(passive_error());
         }
@@ -337,9 +360,11 @@ impl Stores {
     }
 
     fn without_objects(partner: Arc<dyn Partner>) -> Self {
-        let store = Arc::new(ReadOnlyStore {
-            objects: None,
-            refusal: TargetError::of_target("only flows can use an FTP server"),
+        let refusal = TargetError::of_target("only flows can use an FTP server");
+        let store = Arc::new(AdmittingStore {
+            objects: Err(refusal.clone()),
+            parts: Err(refusal.clone()),
+            admission: Admission::Refused(refusal),
         });
         Self {
             objects: store.clone(),

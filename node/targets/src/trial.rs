@@ -225,7 +225,7 @@ async fn try_requests(target: &OpenTarget) -> Result<(), String> {
         attributes: Attributes::from_iter(attributes),
         ..PutOptions::default()
     };
-    let written = target.store.put_opts(&object, CONTENT.into(), options).await;
+    let written = target.unfenced.put_opts(&object, CONTENT.into(), options).await;
     written.map_err(|error| match error {
         object_store::Error::NotFound { .. } => {
             "cannot write an object: the store does not find the bucket; check endpoint and bucket".to_owned()
@@ -233,7 +233,7 @@ async fn try_requests(target: &OpenTarget) -> Result<(), String> {
         error => failed("write", error),
     })?;
     let checked = check_object(target, &directory, &object).await;
-    let deleted = target.store.delete(&object).await;
+    let deleted = target.unfenced.delete(&object).await;
     checked?;
     deleted.map_err(|error| failed("delete", error))
 }

@@ -9,7 +9,7 @@ pub(super) const MARK: &[u8] = MemberRowKind::Mark.prefix();
 pub(super) const GROUP: u8 = b'g';
 
 /// Returns the key of a log's shipping progress.
-pub(super) fn producer(node: u64, log: u8) -> Vec<u8> {
+pub(crate) fn producer(node: u64, log: u8) -> Vec<u8> {
     let mut key = vec![MemberRowKind::Producer.byte()];
     key.extend_from_slice(&node.to_be_bytes());
     key.push(log);
@@ -62,7 +62,7 @@ fn with_kind(key: &[u8], kind: MemberRowKind) -> Vec<u8> {
 }
 
 /// Returns the key of a registry row. The rows of an association follow the association itself.
-pub(super) fn registry(row: &RowKey) -> Vec<u8> {
+pub(crate) fn registry(row: &RowKey) -> Vec<u8> {
     let (kind, first, second) = match row {
         RowKey::Revision => (b'0', &[][..], &[][..]),
         RowKey::Association(association) => (b'1', &association.as_bytes()[..], &[][..]),
@@ -88,6 +88,7 @@ pub(super) fn registry(row: &RowKey) -> Vec<u8> {
         RowKey::NodeKeys(node) => (b'k', &node.to_be_bytes()[..], &[][..]),
         RowKey::ClusterVersion => (b'l', &[][..], &[][..]),
         RowKey::FormerDirectories(key, id) => (b'p', &key.as_bytes()[..], &id.to_be_bytes()[..]),
+        RowKey::Epoch => (b'q', &[][..], &[][..]),
         RowKey::Group(id) => (GROUP, &id.to_be_bytes()[..], &[][..]),
     };
     [&[MemberRowKind::Registry.byte(), kind][..], first, second].concat()

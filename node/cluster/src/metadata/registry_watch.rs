@@ -297,6 +297,7 @@ fn association_of(row: &Row) -> AssociationId {
         | Row::NodeKeys { .. }
         | Row::Chain(_)
         | Row::ClusterVersion(_)
+        | Row::Epoch(_)
         | Row::Key(_)
         | Row::Operator(_)
         | Row::NamedOperator(_)

@@ -19,6 +19,8 @@ pub(crate) enum BucketRule {
     DistrustOldPages,
     /// Removals wait if no known object remains.
     DistrustEmptyBucket,
+    /// Only the installation with the highest epoch changes objects, from a minute after its claim.
+    Fence,
 }
 
 #[cfg(test)]

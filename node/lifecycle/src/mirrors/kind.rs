@@ -193,6 +193,7 @@ fn unsent_age_ms(bucket: &BucketStatus, lag_seconds: u64) -> u64 {
 
 impl JobKind for MirrorKind {
     const NAME: &'static str = "mirror";
+    const CHANGES_TARGETS: bool = true;
     const ROWS: &'static [Consumer] = &[Consumer::Mirror];
     const READS_EVENTS: bool = true;
 

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use filegrid_base::clock;
 use filegrid_base::error::Error;
-use filegrid_common::registry::Registry;
+use filegrid_common::registry::{Registry, ResourceKind};
 use filegrid_files::limits::EVENTS_STEP_TIMEOUT;
 use filegrid_jobs::rows::{encode, remove_rows};
 use filegrid_jobs::{Job, JobKey, RowBuffer, Signal, Supervisor, Turns};
@@ -145,6 +145,10 @@ impl Mirror {
         };
         if !has_same_address {
             progress.relocated_start = context.work.started;
+        }
+        if context.registrar.registry().was_superseded(association) {
+            // The other installation may have changed objects, as it may before a start.
+            progress.checked_start = 0;
         }
         if progress.settings.is_none() {
             progress.cursor = context.events.enable(association).await?;
@@ -356,7 +360,7 @@ impl Mirror {
         let now = clock::monotonic();
         self.has_unread = true;
         self.oldest = self.missing.oldest().or(self.bucket.backlog.since());
-        // No target knows epochs, so a former primary may have sent one more request when it woke up.
+        // No target knows the primary, so a former primary may have sent one more request when it woke up.
         let late_contacts = self.context.registrar.registry().late_contacts();
         if std::mem::replace(&mut self.late_contacts, late_contacts) != late_contacts {
             self.listing = None;
@@ -454,6 +458,9 @@ impl Mirror {
 
     fn publish(&mut self, now: Instant) {
         self.next_status = now + STATUS_INTERVAL;
+        self.context
+            .targets
+            .note_bucket_mirror(self.key.id, self.is_bucket());
         self.progress.missing = self.missing.len();
         let snapshot = Snapshot {
             progress: self.progress.clone(),
@@ -480,6 +487,23 @@ impl Mirror {
         self.put_progress()?;
         self.rows.flush(usize::MAX).await;
         Ok(())
+    }
+}
+
+impl LifecycleContext {
+    /// Tells the fence which mirrors have files that depend on their buckets, before these mirrors run.
+    pub(crate) fn note_bucket_mirrors(&self) {
+        let registry = self.registrar.current();
+        for mirror in registry.resources() {
+            // A mirror reports its unreadable rows itself.
+            if mirror.kind == ResourceKind::Mirror
+                && registry.is_home_node(mirror.association, self.node)
+                && let Ok(Some(progress)) = read_progress(self.client.view().as_ref(), JobKey::of(mirror))
+            {
+                self.targets
+                    .note_bucket_mirror(mirror.id, progress.bucket.is_active);
+            }
+        }
     }
 }
 

@@ -106,6 +106,7 @@ impl RetentionEngine {
 
 impl JobKind for RetentionKind {
     const NAME: &'static str = "retention rule";
+    const CHANGES_TARGETS: bool = true;
     const ROWS: &'static [Consumer] = &[Consumer::Retention];
 
     type Settings = Vec<Arc<Resource>>;

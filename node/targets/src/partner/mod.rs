@@ -16,8 +16,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::BoxStream;
 
+use crate::admission::passive_error;
 use crate::filesystem::FileError;
-use crate::read_only::passive_error;
 use crate::{OpenTarget, TargetError};
 
 pub(crate) use self::file_server::{Entries, FilePartner, FileServer};

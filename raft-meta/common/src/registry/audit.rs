@@ -139,6 +139,7 @@ impl RegistryCommand {
             | Self::AnnounceSecretsKeys { .. }
             | Self::Reseal { .. }
             | Self::RaiseVersion { .. }
+            | Self::RaiseEpoch { .. }
             | Self::ForgetAudit { .. } => return None,
         })
     }

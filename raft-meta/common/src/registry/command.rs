@@ -320,6 +320,11 @@ pub enum RegistryCommand {
         #[serde(deserialize_with = "Level::deserialize_required")]
         level: Level,
     },
+    /// Raises the epoch of the installation; does nothing if it is that high.
+    RaiseEpoch {
+        /// New epoch.
+        epoch: u64,
+    },
 }
 
 impl RegistryCommand {

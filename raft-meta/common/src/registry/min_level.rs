@@ -35,6 +35,8 @@ const SETTINGS_OF_V0_4: &[&str] = &[
 const SETTINGS_OF_V0_5: &[&str] = &[
     "association",
     "everyVersion",
+    "protects",
+    "protects",
     "refreshSeconds",
     "serverSideEncryption",
 ];
@@ -89,6 +91,7 @@ impl RegistryCommand {
 
             Self::NoteLogins { logins: _ } => Level::V0_4,
             Self::RaiseVersion { level } => Level::V0_4.max(*level),
+            Self::RaiseEpoch { epoch: _ } => Level::V0_5,
 
             Self::ChangeAssociation { key: _, change } => of_association_change(change),
             Self::Move { key: _, command } => of_move(command),

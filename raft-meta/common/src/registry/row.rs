@@ -78,6 +78,8 @@ pub enum Row {
     },
     /// Roots and folders that an account has lost. Needs the cluster version 0.5.
     FormerDirectories(super::FormerDirectories),
+    /// Epoch of the installation, once a restore or a reclaim has raised it. Needs the cluster version 0.5.
+    Epoch(u64),
 }
 
 /// Key of a row.
@@ -129,6 +131,8 @@ pub enum RowKey {
     ClusterVersion,
     /// AssociationKey and ID of the account, which may be deleted.
     FormerDirectories(AssociationId, u64),
+    /// The only [`Row::Epoch`].
+    Epoch,
 }
 
 /// The change of one row.
@@ -149,6 +153,7 @@ impl Row {
             Self::Revision(_) => RowKey::Revision,
             Self::Chain(_) => RowKey::Chain,
             Self::ClusterVersion(_) => RowKey::ClusterVersion,
+            Self::Epoch(_) => RowKey::Epoch,
             Self::Association(row) => RowKey::Association(row.key),
             Self::User(row) => RowKey::User(row.association, row.access_key.clone()),
             Self::Account(row) => RowKey::Account(row.association, row.id),

@@ -20,6 +20,7 @@ pub struct Registry {
     position: RegistryPosition,
     /// `None` until the version is raised.
     cluster_version: Option<Level>,
+    epoch: u64,
     tenants: BTreeMap<AssociationId, Arc<AssociationState>>,
     /// The association with [`Association::bare_names`].
     bare_names_of: Option<AssociationId>,
@@ -76,6 +77,12 @@ impl Registry {
     #[must_use]
     pub fn cluster_version(&self) -> Level {
         self.cluster_version.unwrap_or(Level::BASE)
+    }
+
+    /// Returns the epoch with which the installation claims its buckets; 0 until it is raised.
+    #[must_use]
+    pub fn epoch(&self) -> u64 {
+        self.epoch
     }
 
     /// Returns true if the node's own registry was imported.
@@ -362,6 +369,7 @@ impl Registry {
         .into_iter()
         // A reader learns that it is too old before it meets a row that it does not know.
         .chain(self.cluster_version.map(Row::ClusterVersion))
+        .chain((self.epoch > 0).then_some(Row::Epoch(self.epoch)))
         .chain(self.tenants.values().flat_map(|tenant| tenant.rows()))
         .chain(self.operator_resources.values().map(resource_row))
         .chain(self.keys.iter().map(|key| Row::Key((**key).clone())))
@@ -404,6 +412,7 @@ impl Registry {
             Row::Revision(revision) => self.position.revision = revision,
             Row::Chain(chain) => self.position.chain = chain,
             Row::ClusterVersion(level) => self.cluster_version = Some(level),
+            Row::Epoch(epoch) => self.epoch = epoch,
             Row::TakenOver(node) => drop(self.taken_over.insert(node)),
             Row::Node(row) => drop(self.nodes.insert(row.id, Arc::new(row))),
             Row::Compare { node, number } => drop(self.compares.insert(node, number)),
@@ -463,6 +472,7 @@ impl Registry {
     fn remove_row(&mut self, key: RowKey) {
         match key {
             RowKey::ClusterVersion => self.cluster_version = None,
+            RowKey::Epoch => self.epoch = 0,
             RowKey::Audit(association, revision) => {
                 Arc::make_mut(&mut self.audit).remove(&(association, revision));
             }

@@ -37,6 +37,7 @@ impl Registry {
             Row::Audit(_) => false,
             // The node has raised the version before, which checks the other processes.
             Row::ClusterVersion(_) => false,
+            Row::Epoch(epoch) => *epoch > self.epoch(),
             Row::Association(association) => return self.association_to_import(node, association),
             Row::User(user) => {
                 self.association_state(user.association).is_some()

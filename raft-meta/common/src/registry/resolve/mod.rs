@@ -173,6 +173,7 @@ impl Registry {
             RegistryCommand::AnnounceSecretsKeys { node, ids } => self.announce_secrets_keys(*node, ids),
             RegistryCommand::Reseal { texts } => Ok(self.reseal(texts)),
             RegistryCommand::RaiseVersion { level } => Ok(self.raise_version(*level)),
+            RegistryCommand::RaiseEpoch { epoch } => Ok(self.raise_epoch(*epoch)),
         }
     }
 
@@ -190,6 +191,10 @@ impl Registry {
     fn raise_version(&self, level: Level) -> ResolvedCommand {
         let old = self.cluster_version();
         done(replaced(&old, old.max(level), Row::ClusterVersion))
+    }
+
+    fn raise_epoch(&self, epoch: u64) -> ResolvedCommand {
+        done(replaced(&self.epoch(), self.epoch().max(epoch), Row::Epoch))
     }
 
     fn compare(&self, node: u64) -> Result<ResolvedCommand, RegistryError> {

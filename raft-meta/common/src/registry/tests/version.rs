@@ -23,6 +23,23 @@ fn the_version_is_stored_once_it_is_raised_and_never_falls() {
 }
 
 #[test]
+fn the_epoch_never_falls_and_survives_a_take_over() {
+    let (mut single, mut cluster) = (registry(1), Registry::default());
+    assert!(!single.rows().any(|row| row.key() == RowKey::Epoch));
+    for epoch in [7, 3] {
+        single.apply(&RegistryCommand::RaiseEpoch { epoch }).unwrap();
+    }
+    let take_over = RegistryCommand::TakeOver {
+        node: 1,
+        rows: single.rows().collect(),
+        is_all: true,
+        if_empty: false,
+    };
+    cluster.apply(&take_over).unwrap();
+    assert_eq!((single.epoch(), cluster.epoch()), (7, 7));
+}
+
+#[test]
 fn a_later_cluster_version_cannot_be_decoded() {
     let row = serde_json::from_str::<Row>(r#"{"ClusterVersion":"99.0"}"#);
     let command = serde_json::from_str::<RegistryCommand>(r#"{"RaiseVersion":{"level":"99.0"}}"#);
