@@ -35,6 +35,8 @@ use crate::doors::Doors;
 use crate::limits::{FRONT_CONTACT_WAIT, MOVE_POLL};
 use crate::shard::{self, ShardParts, ShardReady};
 
+pub(crate) use self::parts::open_targets;
+
 /// Part of a node in its process.
 #[derive(Clone)]
 pub(crate) enum Role {

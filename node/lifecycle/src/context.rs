@@ -15,6 +15,7 @@ use filegrid_targets::{FileAccess, Targets};
 use filegrid_tree::AssociationId;
 use tokio::sync::mpsc;
 
+use crate::backups::SavedRounds;
 use crate::mirrors::{is_checking_age, older_data_reason};
 use crate::target_work::TargetWork;
 
@@ -39,6 +40,8 @@ pub struct LifecycleContext {
     pub steps: Arc<StepRunner>,
     /// Running work that depends on them.
     pub(crate) work: Arc<TargetWork>,
+    /// Rounds of the backups.
+    pub(crate) rounds: Arc<SavedRounds>,
     /// Client of the metadata cluster.
     pub cluster: Arc<MetadataClient>,
     /// Receives the state for the metrics.

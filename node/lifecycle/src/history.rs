@@ -113,6 +113,13 @@ impl DataHistory {
         self.limit_gaps();
     }
 
+    /// Notes that a restore knows nothing of the time between its last round and now.
+    pub(crate) fn note_loss(&mut self, known_until: u64, now: u64) {
+        self.gaps.retain(|gap| gap.start < known_until);
+        self.gaps.push(known_until..now);
+        self.limit_gaps();
+    }
+
     fn limit_gaps(&mut self) {
         while self.gaps.len() > GAPS_MAX_COUNT {
             self.known_since = self.known_since.max(self.gaps.remove(0).end);

@@ -11,7 +11,9 @@
 //! | `cache` | order and amount in which such content leaves the disk again |
 //! | `key_warnings` | reports OpenPGP keys that expire soon |
 //! | `target_logins` | stores the refused logins of targets, and logs in after a repair |
-//! | `recovery` | finds lost files at targets; backups of a single node's cluster |
+//! | `recovery` | finds lost files at targets |
+//! | `backups`, `restore` | saves the installation at targets; creates `DATA` from that |
+//! | `fence` | stops an installation whose buckets a restored one has taken over |
 //! | `expectations` | reports files that do not arrive by their deadline |
 //! | `context` | state that all jobs share |
 //! | `upload`, `part_upload` | uploads of files to targets |
@@ -21,9 +23,11 @@
 //! | `simulation` | a node with failing targets, in virtual time |
 
 mod archive_checks;
+pub mod backups;
 mod cache;
 mod context;
 pub mod expectations;
+mod fence;
 mod history;
 mod holders;
 mod key_warnings;
@@ -33,6 +37,7 @@ mod object_key;
 mod part_upload;
 mod recalls;
 pub mod recovery;
+pub mod restore;
 pub mod retention;
 #[cfg(test)]
 mod simulation;
@@ -61,6 +66,7 @@ use filegrid_tree::AssociationId;
 use tokio::sync::mpsc;
 
 use crate::archive_checks::ArchiveChecks;
+use crate::backups::Backups;
 use crate::context::LifecycleContext;
 use crate::expectations::Expectations;
 use crate::key_warnings::KeyWarnings;
@@ -85,6 +91,8 @@ pub struct Lifecycle {
     pub expectations: Expectations,
     /// Flows.
     pub flows: Flows,
+    /// Backups.
+    pub backups: Backups,
     /// Thread of the jobs. Clients read archived files through it until [`JobThread::close`].
     pub thread: JobThread,
     others: OtherJobs,
@@ -176,6 +184,7 @@ impl Lifecycle {
             retention: jobs.retention,
             expectations: jobs.expectations,
             flows: jobs.flows,
+            backups: jobs.backups,
             others: jobs.others,
             thread,
         }))
@@ -189,6 +198,7 @@ struct LifecycleJobs {
     retention: RetentionEngine,
     expectations: Expectations,
     flows: Flows,
+    backups: Backups,
     others: OtherJobs,
 }
 
@@ -214,15 +224,18 @@ impl LifecycleJobs {
             targets: Arc::clone(targets),
             steps: Arc::clone(steps),
             work: TargetWork::new(),
+            rounds: Arc::default(),
             cluster: Arc::clone(cluster),
             health: Arc::clone(health),
             data: shared.data.clone(),
             node: shared.state.node,
             logs: shared.state.logs,
         };
+        fence::prepare(&context);
         cache::expect_shares(&context);
         let logins = LoginKeeper::supervisor(&context);
         let (mirrors, retention) = (Mirrors::new(&context), RetentionEngine::new(&context));
+        let backups = Backups::new(&context, &mirrors, shared.state.starts);
         let key_warnings = KeyWarnings::supervisor(&context);
         let archive_checks = ArchiveChecks::supervisor(&context);
         let recalls = Recalls::supervisor(&context);
@@ -232,11 +245,12 @@ impl LifecycleJobs {
             Flows::new(context.for_flows(), context.node),
         );
         let jobs = Self {
-            context,
+            context: context.clone(),
             mirrors: mirrors.clone(),
             retention: retention.clone(),
             expectations: expectations.clone(),
             flows: flows.clone(),
+            backups: backups.clone(),
             others: OtherJobs {
                 key_warnings: Arc::clone(&key_warnings),
                 recalls: Arc::clone(&recalls),
@@ -249,7 +263,8 @@ impl LifecycleJobs {
             let sources = async {
                 tokio::join!(
                     recalls::follow_accesses(&recalls, &mirrors, accesses),
-                    recovery::watch(&recovery)
+                    recovery::watch(&recovery),
+                    fence::watch(&context)
                 )
             };
             let sources = async {
@@ -267,6 +282,7 @@ impl LifecycleJobs {
                 flows.run(stop.clone()),
                 recalls.run(stop.clone()),
                 archive_checks.run(stop.clone()),
+                backups.run(stop.clone()),
                 logins.run(stop.clone()),
                 recovery.run(stop),
                 sources,

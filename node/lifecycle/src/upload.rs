@@ -28,7 +28,9 @@ pub(crate) struct FileToUpload<'a> {
     /// Association of the file, and writer of the object.
     pub owner: ObjectOwner,
     /// Path of the file.
-    pub path: &'a TreePath,
+    ///
+    /// With `None`, the upload continues while the content is anywhere on the node.
+    pub path: Option<&'a TreePath>,
     /// Its row, which names the version.
     pub row: &'a FileRow,
     /// Parts of a large file that are in memory at a time, from 1.
@@ -80,14 +82,25 @@ impl FileToUpload<'_> {
             let reader = TargetReader::new(Arc::clone(&context.targets), context.accesses.clone());
             return Ok(reader.read(self.owner.association, object, offset..row.size, row.size));
         }
-        let stream = client.read(self.owner.association, self.path, row.version, offset..row.size);
-        stream.await?.ok_or(TransferError::Changed)
+        let stream = match self.path {
+            Some(path) => {
+                client
+                    .read(self.owner.association, path, row.version, offset..row.size)
+                    .await
+            }
+            None => {
+                client
+                    .read_held(self.owner.association, row, offset..row.size)
+                    .await
+            }
+        };
+        stream?.ok_or(TransferError::Changed)
     }
 
     /// Checks the CRC32 of all bytes that were read.
     pub(crate) fn check(&self, crc32: u32) -> Result<(), TransferError> {
         if self.row.has_crc32() && self.row.crc32 != crc32 {
-            let path = self.path;
+            let path = self.path.map_or("the file", TreePath::as_str);
             return Err(StoreError::Damaged(format!("the stored content of {path} is damaged")).into());
         }
         Ok(())

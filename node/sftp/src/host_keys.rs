@@ -4,6 +4,7 @@
 //! node offers all kinds only if it has done so from its first start, or if the operator sets `sftp_old_clients`.
 //! Configured keys are never supplemented: each node of a cluster would create a different key.
 
+use std::collections::BTreeMap;
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
@@ -76,6 +77,25 @@ impl HostKeys {
             keys.push(read_or_make(&rsa, generate_rsa)?);
         }
         Ok(Self { keys, offers_all })
+    }
+
+    /// Returns the files of `DATA` with which a server offers the given keys without being given them.
+    ///
+    /// Leaves out what [`HostKeys::open`] refuses.
+    #[must_use]
+    pub fn as_files(given: &[PathBuf]) -> BTreeMap<String, String> {
+        let file = |path: &PathBuf| {
+            let name = match read(path).ok()?.algorithm() {
+                Algorithm::Ed25519 => "ed25519",
+                Algorithm::Ecdsa { .. } => "ecdsa-p256",
+                Algorithm::Rsa { .. } => "rsa",
+                _ => return None,
+            };
+            Some((name, key_file::ssh_private_key(path).ok()?))
+        };
+        let mark = given.first().map(|_| (OFFERS_ALL.0, OFFERS_ALL.1.to_owned()));
+        let files = given.iter().rev().filter_map(file).chain(mark);
+        files.map(|(name, text)| (format!("ssh/{name}"), text)).collect()
     }
 
     /// Returns algorithm and fingerprint of each key, as clients show them.

@@ -59,10 +59,7 @@ fn is_keeper(registry: &Registry, association: AssociationId, node: u64) -> bool
     if !association.is_nil() {
         return registry.is_home_node(association, node);
     }
-    let homes = registry
-        .associations()
-        .filter_map(|state| Some(state.association().home?.node));
-    homes.min().or_else(|| registry.taken_over().next()) == Some(node)
+    registry.keeper_of_operators() == Some(node)
 }
 
 async fn copy(shard: &Background, association: AssociationId, entries: &[&AuditEntry]) -> Result<(), Error> {

@@ -52,7 +52,7 @@ pub enum Command {
     AddUser(AddUser),
     /// Replaces the operator's token and prints the new one. A running node accepts it within a second.
     OperatorToken,
-    /// Creates the data of a lost node from the newest backup that its mirrors have at a storage target.
+    /// Restores a lost server or cluster from its newest backup at a storage target.
     Restore(Restore),
     /// Connects standard input and output to SFTP of the running node, as a Subsystem of OpenSSH's sshd.
     SftpStdio(SftpStdio),

@@ -1,31 +1,28 @@
-//! `filegrid restore`: creates `DATA` from the newest cluster backup at a storage target.
+//! `filegrid restore`: creates `DATA` from the newest backup at a storage target, or checks that it could.
 
-use std::collections::BTreeMap;
+use std::cell::Cell;
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
 
 use clap::Args;
+use filegrid_base::clock;
 use filegrid_cluster::metadata::MetadataConfig;
 use filegrid_common::calendar::rfc3339;
-use filegrid_common::config_loader;
+use filegrid_common::target_url::{self, TargetFields};
 use filegrid_common::threads::new_runtime;
-use filegrid_lifecycle::recovery::{self, RestoreOptions};
+use filegrid_lifecycle::restore::{RestoreOptions, RestoredAssociation, RestoredData};
 use filegrid_outbound::{AllowedNetworks, Connector};
 use filegrid_targets::{OpenTarget, TargetCredentials, TargetKind, TargetSettings, Targets};
 use serde_json::Value;
 
 use crate::config::Config;
+use crate::node::open_targets;
 
-/// Fields of a target that are no texts.
-const TYPED_FIELDS: [&str; 5] = [
-    "port",
-    "pathStyle",
-    "conditionalWrites",
-    "oldAlgorithms",
-    "maxBytesPerSecond",
-];
-
-/// Fields of a target, as in the route `/targets`.
-type TargetFields = BTreeMap<String, Value>;
+/// Shortest interval between two lines of progress.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Options of `restore`.
 #[derive(Debug, Args)]
@@ -40,69 +37,155 @@ pub struct Restore {
     /// File with the secrets key of the lost node.
     #[arg(long, value_name = "FILE")]
     secrets_key: PathBuf,
-    /// ID of the lost node, if the target has backups of several.
+    /// ID of a lost node, if the target has backups of several installations.
     #[arg(long, value_name = "ID")]
     node: Option<String>,
-    /// Name of the backup, such as 20261224180000.backup [default: the newest intact one].
+    /// Name of the backup, such as 20261224180000.backup, or state for the rounds [default: the newest intact one].
     #[arg(long, value_name = "NAME")]
     backup: Option<String>,
+    /// Only proves that a restore would work: restores to a temporary directory, and removes that.
+    #[arg(long)]
+    check: bool,
 }
 
-/// Restores the accounts and the directory tree of a lost node.
+/// Restores a lost server or cluster as one server.
 ///
 /// # Errors
 ///
 /// Describes why the backup cannot be restored.
 #[allow(clippy::print_stdout, reason = "the output of the command")]
 pub fn restore(config: &Config, options: &Restore) -> Result<(), String> {
+    if options.check {
+        return check(config, options);
+    }
     if let MetadataConfig::Members { .. } = config.metadata {
         return Err(
-            "cannot restore a node with metadata_members: start it with an empty DATA, it gets everything from them"
+            "cannot restore a node with metadata_members: start it with an empty DATA, it gets everything from them; \
+             to restore a lost cluster, use the configuration of a single server"
                 .to_owned(),
         );
     }
-    let node = options
-        .node
-        .as_ref()
-        .map(|id| u64::from_str_radix(id, 16).map_err(|_| format!("--node: {id:?} is not the ID of a node")));
-    let node = node.transpose()?;
-    let restored = new_runtime()?.block_on(async {
-        let target = open_target(config, options)?;
-        let options = RestoreOptions {
-            target: &target,
-            secrets_key: &options.secrets_key,
-            data: &config.data,
-            node,
-            backup: options.backup.as_deref(),
-        };
-        recovery::restore(&options).await
-    })?;
-    for backup in &restored.skipped {
-        println!("Skipped the newer backup {backup}.");
-    }
+    let restored = restore_to(config, options, &config.data)?;
     let (node, data) = (restored.node, config.data.display());
     println!(
         "Restored accounts, keys and directory tree of the node {node:016x} in {data}, as of {}.\n\
          Changes of accounts after that time are lost: repeat them.\n\
-         Start the node now. It recovers all files that its mirrors have, and logs how many are missing.",
+         Start the node now. It recovers all files that its targets have, and logs how many are missing.\n\
+         If the old installation is still in use, start this one only with --passive.",
         rfc3339(restored.taken_ms)
     );
     Ok(())
 }
 
-fn open_target(config: &Config, options: &Restore) -> Result<OpenTarget, String> {
-    let mut fields = if options.from.ends_with(".toml") {
-        config_loader::read(Some(Path::new(&options.from)), std::iter::empty(), "")?
-    } else {
-        fields_of_url(&options.from)?
+#[allow(clippy::print_stdout, reason = "the output of the command")]
+fn check(config: &Config, options: &Restore) -> Result<(), String> {
+    let directory = tempfile::Builder::new()
+        .prefix("filegrid-check-")
+        .permissions(Permissions::from_mode(0o700))
+        .tempdir();
+    let directory =
+        directory.map_err(|error| format!("cannot create a temporary directory: {error}; set TMPDIR"))?;
+    let restored = restore_to(config, options, directory.path())?;
+    println!(
+        "A restore would return the accounts and keys as of {}.",
+        rfc3339(restored.taken_ms)
+    );
+    let Some(associations) = &restored.associations else {
+        return Err(
+            "cannot check the files: only a running node can find them from this kind of backup".to_owned(),
+        );
     };
-    for set in &options.set {
-        let (name, value) = set
-            .split_once('=')
-            .ok_or_else(|| format!("--set {set}: expected FIELD=VALUE"))?;
-        fields.insert(name.to_owned(), typed(name, value)?);
+    let is_incomplete =
+        |one: &RestoredAssociation| one.lacks_rounds || one.has_overdue || one.unchecked_files > 0;
+    if !restored.skipped.is_empty() || !restored.warnings.is_empty() || associations.iter().any(is_incomplete)
+    {
+        return Err("cannot prove that a restore would bring everything back: see above".to_owned());
     }
-    add_variables(&mut fields, |name| std::env::var(name).ok());
+    if associations.iter().any(|one| one.lost_files > 0) {
+        println!("The files without an object are new, and may be on their way to the bucket.");
+    }
+    println!("The check has passed, and has changed nothing.");
+    Ok(())
+}
+
+/// Restores to a directory, and prints what is missing.
+#[allow(
+    clippy::print_stdout,
+    clippy::print_stderr,
+    reason = "the output of the command"
+)]
+fn restore_to(config: &Config, options: &Restore, data: &Path) -> Result<RestoredData, String> {
+    let node = options
+        .node
+        .as_ref()
+        .map(|id| u64::from_str_radix(id, 16).map_err(|_| format!("--node: {id:?} is not the ID of a node")));
+    let (node, next_line) = (node.transpose()?, Cell::new(clock::monotonic()));
+    let restored = new_runtime()?.block_on(async {
+        let options = RestoreOptions {
+            target: &Arc::new(open_target(config, options)?),
+            secrets_key: &options.secrets_key,
+            data,
+            node,
+            backup: options.backup.as_deref(),
+            open_targets: &|registry, secrets| open_targets(config, registry, secrets, true),
+            progress: &|step| {
+                if next_line.get() <= clock::monotonic() {
+                    next_line.set(clock::monotonic() + PROGRESS_INTERVAL);
+                    eprintln!("{step}...");
+                }
+            },
+        };
+        filegrid_lifecycle::restore::restore(&options).await
+    })?;
+    let skipped = restored
+        .skipped
+        .iter()
+        .map(|backup| format!("Skipped the newer backup {backup}."));
+    let warnings = restored.warnings.iter().map(|warning| format!("{warning}."));
+    for line in skipped
+        .chain(warnings)
+        .chain(restored.associations.iter().flatten().flat_map(describe))
+    {
+        println!("{line}");
+    }
+    Ok(restored)
+}
+
+fn describe(association: &RestoredAssociation) -> Vec<String> {
+    let RestoredAssociation {
+        key,
+        name,
+        files,
+        bin_files,
+        ..
+    } = association;
+    let Some(taken) = association.taken_ms.map(rfc3339) else {
+        return vec![format!(
+            "Association {name:?} ({key}) has no saved state: only the files of its mirrors and archives come back."
+        )];
+    };
+    let mut lines = vec![format!(
+        "Association {name:?} ({key}), as of {taken}: {files} files, and {bin_files} in the bin."
+    )];
+    for (count, text) in [
+        (
+            association.unchecked_files,
+            "Files whose targets only the running node can search",
+        ),
+        (association.lost_bin_files, "Files in the bin without an object"),
+        (
+            association.lost_files,
+            "Files without an object, which are lost unless they were just moved or replaced",
+        ),
+    ] {
+        lines.extend((count > 0).then(|| format!("  {text}: {count}")));
+    }
+    lines.extend(association.lost_paths.iter().map(|path| format!("    {path}")));
+    lines
+}
+
+fn open_target(config: &Config, options: &Restore) -> Result<OpenTarget, String> {
+    let fields = target_url::read_fields(&options.from, &options.set)?;
     let (settings, credentials) = parse(fields)?;
     let known = [
         serde_json::to_value(&settings),
@@ -128,70 +211,6 @@ fn open_target(config: &Config, options: &Restore) -> Result<OpenTarget, String>
         .map_err(|error| format!("cannot use the target: {error}"))
 }
 
-/// Converts the URL of a target to its fields.
-fn fields_of_url(url: &str) -> Result<TargetFields, String> {
-    let wrong = || format!("--from: {url:?} is no target; see filegrid restore --help");
-    let (scheme, rest) = match url.split_once("://") {
-        Some(parts) => parts,
-        None if url.starts_with('/') => ("file", url),
-        None => return Err(wrong()),
-    };
-    let (host, path) = rest.split_once('/').unwrap_or((rest, ""));
-    let path = path.trim_end_matches('/');
-    let fields = match scheme {
-        "s3" => vec![("kind", "s3"), ("bucket", host), ("prefix", path)],
-        "gs" => vec![("kind", "gcs"), ("bucket", host), ("prefix", path)],
-        "azure" => {
-            let (container, prefix) = path.split_once('/').unwrap_or((path, ""));
-            vec![
-                ("kind", "azure"),
-                ("account", host),
-                ("container", container),
-                ("prefix", prefix),
-            ]
-        }
-        "sftp" => {
-            let (username, server) = host.rsplit_once('@').ok_or_else(wrong)?;
-            let (server, port) = server.rsplit_once(':').unwrap_or((server, "22"));
-            let mut fields = fields_of(&[("kind", "sftp"), ("username", username), ("host", server)]);
-            fields.insert("port".to_owned(), typed("port", port)?);
-            fields.insert("path".to_owned(), format!("/{path}").into());
-            return Ok(fields);
-        }
-        "file" => vec![("kind", "directory"), ("path", rest)],
-        _ => return Err(wrong()),
-    };
-    Ok(fields_of(&fields))
-}
-
-fn fields_of(fields: &[(&str, &str)]) -> TargetFields {
-    let fields = fields.iter();
-    fields
-        .map(|(name, value)| ((*name).to_owned(), (*value).into()))
-        .collect()
-}
-
-/// Converts the text of a field to its type.
-fn typed(name: &str, value: &str) -> Result<Value, String> {
-    if !TYPED_FIELDS.contains(&name) {
-        return Ok(value.into());
-    }
-    serde_json::from_str(value).map_err(|_| format!("{name}: {value:?} is neither a number, true nor false"))
-}
-
-/// Adds the address from variables that other programs use too.
-///
-/// `object_store` reads those with credentials.
-fn add_variables(fields: &mut TargetFields, variable: impl Fn(&str) -> Option<String>) {
-    if fields.get("kind").is_some_and(|kind| kind == "s3") {
-        for (field, name) in [("endpoint", "AWS_ENDPOINT_URL"), ("region", "AWS_REGION")] {
-            if let Some(value) = variable(name).filter(|_| !fields.contains_key(field)) {
-                fields.insert(field.to_owned(), value.into());
-            }
-        }
-    }
-}
-
 fn parse(mut fields: TargetFields) -> Result<(TargetSettings, TargetCredentials), String> {
     fields
         .entry("name".to_owned())
@@ -200,50 +219,4 @@ fn parse(mut fields: TargetFields) -> Result<(TargetSettings, TargetCredentials)
     let wrong = |error: serde_json::Error| format!("cannot read the fields of the target: {error}");
     let credentials = serde_json::from_value(fields.clone()).map_err(wrong)?;
     Ok((serde_json::from_value(fields).map_err(wrong)?, credentials))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn settings(url: &str) -> TargetSettings {
-        parse(fields_of_url(url).unwrap()).unwrap().0
-    }
-
-    #[test]
-    fn urls_name_all_kinds_of_targets() {
-        let target = settings("s3://files/backup/node/");
-        assert_eq!(target.prefix, "backup/node");
-        assert!(matches!(target.kind, TargetKind::S3(s3) if s3.bucket == "files"));
-        let target = settings("gs://files");
-        assert!(matches!(target.kind, TargetKind::Gcs(gcs) if gcs.bucket == "files"));
-        let target = settings("azure://account/container/a/b");
-        assert_eq!(target.prefix, "a/b");
-        assert!(matches!(target.kind, TargetKind::Azure(azure) if azure.container == "container"));
-        let TargetKind::Sftp(sftp) = settings("sftp://anna@example.com:2222/srv/backup").kind else {
-            panic!("another kind");
-        };
-        assert_eq!((sftp.host.as_str(), sftp.port), ("example.com", 2222));
-        assert_eq!(
-            (sftp.username.as_str(), sftp.path.as_str()),
-            ("anna", "/srv/backup")
-        );
-        for url in ["/srv/backup", "file:///srv/backup"] {
-            assert!(
-                matches!(settings(url).kind, TargetKind::Directory(target) if target.path == "/srv/backup")
-            );
-        }
-        for wrong in ["files", "ftp://files", "sftp://example.com/a"] {
-            assert!(fields_of_url(wrong).unwrap_err().contains("--from"), "{wrong}");
-        }
-    }
-
-    #[test]
-    fn variables_add_what_is_missing() {
-        let mut fields = fields_of_url("s3://files").unwrap();
-        fields.insert("region".to_owned(), "eu-west-1".into());
-        add_variables(&mut fields, |name| Some(name.to_owned()));
-        assert_eq!(fields["endpoint"], "AWS_ENDPOINT_URL");
-        assert_eq!(fields["region"], "eu-west-1");
-    }
 }

@@ -14,6 +14,7 @@ use filegrid_cluster::relay::{NodeDialer, RelayedSshSession};
 use filegrid_common::credentials::random_node;
 use filegrid_files::SharedGate;
 use filegrid_lifecycle::Lifecycle;
+use filegrid_lifecycle::backups::ServerKeys;
 use filegrid_meta::cluster_state::Start;
 use filegrid_net::ConnectionLimiter;
 use filegrid_replication::Term;
@@ -81,9 +82,13 @@ pub(super) fn create_context(
     let stopping = seat.front.map_or(&hold, |front| &front.hold).flag();
     let health = Health::new(config.raw.durability.clone(), uring::driver().name(), stopping);
     let webhooks = start_webhooks(&config, &shared, &registrar, &health)?;
-    let targets = open_targets(&config, &registry, &secrets)?;
+    let targets = open_targets(&config, &registry, &secrets, config.is_passive)?;
     let steps = create_step_runner(&config, &shared, &registry, &secrets)?;
     let lifecycle = Lifecycle::start(&shared, &registrar, &targets, &steps, &cluster, &health)?;
+    lifecycle.backups.set_keys(ServerKeys {
+        data: seat.front.map_or(&config, |front| &front.config).data.clone(),
+        configured: HostKeys::as_files(&config.raw.sftp_host_keys),
+    });
     if !cluster.is_embedded() && config.addresses.relay.is_none() && matches!(role, Role::Alone) {
         tracing::warn!("{NO_RELAY}");
         health.note_no_relay();
@@ -186,10 +191,11 @@ fn start_webhooks(
 }
 
 /// Prepares the storage targets, which use the same proxy and authorities as webhooks.
-fn open_targets(
+pub(crate) fn open_targets(
     config: &Config,
     registry: &Arc<RegistryCache>,
     secrets: &Arc<SecretBox>,
+    is_read_only: bool,
 ) -> Result<Arc<Targets>, String> {
     Targets::new(TargetOptions {
         registry: Arc::clone(registry),
@@ -198,7 +204,7 @@ fn open_targets(
         proxy: config.outbound_proxy.clone(),
         ca: config.outbound_ca().map(Path::to_owned),
         directories: config.raw.target_directories.clone(),
-        is_read_only: config.is_passive,
+        is_read_only,
     })
 }
 

@@ -12,8 +12,8 @@ use futures::future::{Either, LocalBoxFuture, select};
 use super::log::RecordLocation;
 use super::{
     ChangeId, ChangeSource, Committer, Fetch, FileStream, InlineBlob, KeyUse, PinSet, Pinned, Residence,
-    ResumableCommand, ResumableOp, StagedBlob, StagedContent, Store, StoreError, Submission, UploadCommand,
-    UploadOp, UploadReply, VersionRange,
+    ResumableCommand, ResumableOp, RowWatch, StagedBlob, StagedContent, Store, StoreError, Submission,
+    UploadCommand, UploadOp, UploadReply, VersionRange, WatchedRows,
 };
 
 /// A request of another thread to the shard of a log.
@@ -45,6 +45,8 @@ pub enum CommitterRequest {
     ),
     /// See [`Store::receive_move`].
     Move(AssociationId, Residence, Vec<u8>, Reply<Vec<u8>>),
+    /// See [`StoreClient::take_changes`](super::StoreClient::take_changes).
+    TakeChanges(AssociationId, Arc<RowWatch>, Reply<WatchedRows>),
     /// Payload that another replica has for the damaged record of an inline blob.
     Repair(BlobId, RecordLocation, Vec<u8>),
 }
@@ -102,6 +104,9 @@ impl CommitterRequest {
             Self::Stage(blob, reply) => drop(reply.send(committer.stage(&blob).await)),
             Self::Move(association, arriving, request, reply) => {
                 drop(reply.send(Box::pin(store.execute_move(association, arriving, &request)).await))
+            }
+            Self::TakeChanges(association, watch, reply) => {
+                drop(reply.send(committer.take_changes(association, &watch)))
             }
             Self::Repair(blob, place, payload) => committer.request_repair(blob, place, payload),
             Self::Read(wanted, reply) => store.stream_file(wanted, reply).await,

@@ -149,7 +149,8 @@ impl Consumer {
     }
 
     /// Returns true if a key is one of this consumer.
-    pub(crate) fn owns(self, key: &[u8]) -> bool {
+    #[must_use]
+    pub fn owns(self, key: &[u8]) -> bool {
         let [first, second] = (self as u16).to_be_bytes();
         key.starts_with(&[CONSUMER, first]) && (second == 0 || key.get(2) == Some(&second))
     }

@@ -27,6 +27,7 @@
 //! | `fingerprint`, `stored_blobs`, `repair` | equal files and intact blobs of replicas; their repair |
 //! | `lineage` | which of two replicas has changes that the other lacks |
 //! | `moves` | copying an association to the store of another node |
+//! | `row_watch`, `saved_rows` | the rows of an association that have changed; those that a backup saves |
 //! | `node_state`, `start_numbers`, `ship_progress` | `DATA/state`; the progress of log shipping |
 
 mod batch_sha256;
@@ -72,6 +73,8 @@ mod remote_content;
 mod repair;
 mod resumable;
 mod returnable_space;
+mod row_watch;
+pub mod saved_rows;
 pub mod scrub;
 mod ship_progress;
 #[cfg(any(test, feature = "simulation"))]
@@ -139,7 +142,8 @@ pub use self::open_objects::{Fetch, OpenObject, RemoteFiles};
 pub use self::orphan_gc::{SweepStats, blob_named, clean_quarantine, quarantined_bytes, sweep};
 pub use self::pins::{AllPins, PinSet, Pinned, Pins};
 pub use self::references::{
-    ARCHIVE_DIRECTORY, RemoteFile, RemoteFileScan, path_of_directory, recovering_associations,
+    ARCHIVE_DIRECTORY, DirectoryPlace, RemoteFile, RemoteFileScan, path_of_directory, place_of,
+    recovering_associations,
 };
 pub use self::remote_content::RemoteStore;
 pub use self::resumable::{
@@ -147,6 +151,7 @@ pub use self::resumable::{
     UploadResource, UploadState,
 };
 pub use self::returnable_space::{LogSpace, ReturnableSpace, SpaceWait};
+pub use self::row_watch::{ChangedKeys, Interest, RowWatch, WatchedRows};
 pub use self::ship_progress::ShipProgress;
 pub use self::staged_content::{StagedContent, StagedFiles, VersionRange, WantedFile, content_of};
 pub use self::start_numbers::StartNumbers;

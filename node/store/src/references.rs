@@ -148,7 +148,7 @@ pub(super) fn row_of(view: &dyn View, entry: &[u8]) -> Result<Option<FileRow>, S
 }
 
 /// Part of the store that contains a directory.
-pub(super) enum DirectoryPlace {
+pub enum DirectoryPlace {
     /// The tree of an association, with the names from its root on.
     Tree(AssociationId, Vec<String>),
     /// The bin of an association, or its held versions.
@@ -160,7 +160,11 @@ pub(super) enum DirectoryPlace {
 }
 
 /// Finds the part of the store that contains a directory.
-pub(super) fn place_of(view: &dyn View, mut directory: DirId) -> Result<DirectoryPlace, StoreError> {
+///
+/// # Errors
+///
+/// If the tree cannot be read.
+pub fn place_of(view: &dyn View, mut directory: DirId) -> Result<DirectoryPlace, StoreError> {
     let mut names = Vec::new();
     while directory != ROOTS {
         let mut parent = None;

@@ -14,6 +14,7 @@
 
 mod read;
 mod restore;
+mod single_server;
 #[cfg(test)]
 mod tests;
 mod write;
@@ -26,6 +27,7 @@ use crate::state_machine::{MachineError, MachineSnapshot};
 
 pub use self::read::BackupReader;
 pub use self::restore::restore;
+pub use self::single_server::{SingleServer, create_member};
 pub use self::write::{BackupWriter, applied_entries, write_store};
 
 const MAGIC: &[u8; 8] = b"FGBACKUP";

@@ -18,7 +18,7 @@ mod apply;
 mod command;
 mod current_dir;
 mod database;
-mod keys;
+pub(crate) mod keys;
 mod lost_entries;
 mod page;
 mod producer;

@@ -178,6 +178,16 @@ impl FileRow {
         self.fields.get(field::UNKNOWN_CRC32).is_none()
     }
 
+    /// Returns true if a mirror has found the content in its bucket, where it has been since `mtime`.
+    #[must_use]
+    pub fn is_adopted(&self) -> bool {
+        self.fields.get(field::ADOPTED).is_some()
+    }
+
+    pub(crate) fn set_adopted(&mut self, is_adopted: bool) {
+        self.fields.set(field::ADOPTED, is_adopted.then(Vec::new));
+    }
+
     /// Sets the CRC32, or notes that it is unknown.
     pub(crate) fn set_crc32(&mut self, crc32: Option<u32>) {
         self.crc32 = crc32.unwrap_or(0);
@@ -237,6 +247,8 @@ mod field {
     pub(super) const DIGESTS: u16 = 7;
     /// Present for a directory that the server has created in advance, until a client creates or moves it.
     pub(super) const UNCLAIMED: u16 = 8;
+    /// Present if a mirror has found the content in its bucket.
+    pub(super) const ADOPTED: u16 = 9;
 }
 
 const FILE: u8 = 1;

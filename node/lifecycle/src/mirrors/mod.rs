@@ -16,6 +16,7 @@
 //! | `transfer` | requests to the target |
 //! | `bucket` | the mode in which the bucket holds the files; it replaces `next_step`, `ownership` and `transfer` |
 //! | `rows`, `progress`, `status` | stored state, and what users see of it |
+//! | `saved` | that state in a backup, as a restore reads it |
 
 mod bucket;
 pub(crate) mod bucket_rules;
@@ -32,6 +33,7 @@ mod progress;
 mod reading;
 mod rows;
 mod safety_stop;
+mod saved;
 mod settings;
 mod status;
 mod steps;
@@ -60,9 +62,10 @@ use crate::context::LifecycleContext;
 pub use self::bucket::{BucketStatus, check_bucket_places, find_dependents};
 pub(crate) use self::conflicts::{is_checking_age, older_data_reason};
 pub use self::rows::ConflictKind;
-pub(crate) use self::rows::{KnownObject, known_object};
-pub(crate) use self::settings::find_overlap_at;
+pub(crate) use self::rows::{KnownObject, is_object_row, known_object};
+pub(crate) use self::saved::{SavedMirror, SavedObject};
 pub use self::settings::{MirrorMode, MirrorSettings, MirroredFiles, bucket_directories, find_overlap};
+pub(crate) use self::settings::{find_overlap_at, mirrors_in_buckets};
 pub use self::status::{ConflictingObject, HeldDeletes, MirrorRequest, MirrorStatus, MissingObject};
 
 /// Mirrors of this node. All shards share them.
@@ -153,6 +156,7 @@ impl Mirrors {
     ///
     /// [`Error::Conflict`] if the mirror is stopped.
     pub fn request(&self, association: AssociationId, id: Uuid, request: MirrorRequest) -> Result<(), Error> {
+        self.0.check_not_superseded(JobKey { association, id })?;
         let job = self.0.job(JobKey { association, id });
         if job.is_some_and(|job| job.send(request)) {
             return Ok(());

@@ -37,14 +37,14 @@ use super::settings::MirroredFiles;
 use crate::object_info::plain_etag;
 
 const CONFLICT: u8 = b'c';
-const OBJECT: u8 = b'f';
+pub(super) const OBJECT: u8 = b'f';
 const MISSING: u8 = b'm';
 const PROGRESS: u8 = b'p';
 pub(super) const MARKER: u8 = b'd';
 pub(super) const HELD: u8 = b'h';
 pub(super) const UNANSWERED: u8 = b'u';
 /// Bytes of a key before its letter.
-const PREFIX_BYTES: usize = 2 + 16 + 16;
+pub(super) const PREFIX_BYTES: usize = 2 + 16 + 16;
 
 pub(super) fn row_key(key: JobKey, letter: u8, path: &str) -> Vec<u8> {
     key.row(Consumer::Mirror, &[&[letter][..], &path_key(path)].concat())
@@ -53,6 +53,11 @@ pub(super) fn row_key(key: JobKey, letter: u8, path: &str) -> Vec<u8> {
 /// Returns the key of the row of an object.
 pub(super) fn object_row(key: JobKey, path: &str) -> Vec<u8> {
     row_key(key, OBJECT, path)
+}
+
+/// Returns true for the key of the row of an object.
+pub(crate) fn is_object_row(key: &[u8]) -> bool {
+    Consumer::Mirror.owns(key) && key.get(PREFIX_BYTES) == Some(&OBJECT)
 }
 
 /// Returns the key of a file whose object is missing or outdated.

@@ -4,7 +4,7 @@ use filegrid_base::error::Error;
 use filegrid_base::limits::PATH_MAX_BYTES;
 use filegrid_common::registry::{Registry, Resource, ResourceKind, Scope};
 use filegrid_files::events::EventFilter;
-use filegrid_targets::{ObjectPlace, is_internal};
+use filegrid_targets::{ObjectPlace, TargetSettings, is_internal};
 use filegrid_tree::{AssociationId, TreePath};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -250,6 +250,29 @@ pub fn bucket_directories(
                     .join(&TreePath::parse(&settings.path).ok()?),
             ))
         })
+}
+
+/// Returns the running mirrors of an association whose files a restore finds in a bucket.
+///
+/// The receiver of a copy may remove its objects.
+pub(crate) fn mirrors_in_buckets(
+    registry: &Registry,
+    association: AssociationId,
+) -> impl Iterator<Item = &Resource> {
+    let is_bucket = move |settings: MirrorSettings| {
+        let target = registry
+            .usable_resource(association, settings.target)
+            .filter(|target| target.enabled)?;
+        let target: TargetSettings = serde_json::from_str(&target.settings).ok()?;
+        Some(settings.mode != MirrorMode::Copy && target.check_bucket_mode().is_ok())
+    };
+    let mirrors = registry
+        .resources_of(association, ResourceKind::Mirror)
+        .map(AsRef::as_ref);
+    mirrors.filter(move |mirror| {
+        stopped_reason(registry, mirror).is_none()
+            && settings_of(mirror).ok().and_then(is_bucket) == Some(true)
+    })
 }
 
 /// Returns the place of the objects of a mirror.

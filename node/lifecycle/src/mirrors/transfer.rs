@@ -284,7 +284,7 @@ impl Transfer {
                 association: self.files.association,
                 mirror: Some(self.files.mirror),
             },
-            path: &self.full_path,
+            path: Some(&self.full_path),
             row,
             parts_in_memory: self.parts_in_memory,
             guard: None,

@@ -10,8 +10,8 @@ use filegrid_base::clock;
 use filegrid_meta::node_api::{RowsPage, TreeRowsRequest};
 use filegrid_store::{ChangeSource, StoreError};
 use filegrid_tree::{
-    AssociationId, BinPolicy, Command, FileRow, Protocol, RecoveredDirectory, RecoveredFile, Row, TreePath,
-    View, lookup,
+    AssociationId, BinPolicy, Command, FileRow, Protocol, RecoveredDirectory, RecoveredFile, RemoteContent,
+    Row, TreePath, View, lookup,
 };
 use futures::{StreamExt as _, stream};
 use uuid::Uuid;
@@ -19,6 +19,7 @@ use uuid::Uuid;
 use super::RecoveryError;
 use super::found_object::{ObjectAge, file_of, file_with, has_version_of, placed_ms};
 use super::source::Source;
+use crate::backups::stored_contents::ContentId;
 use crate::context::LifecycleContext;
 use crate::history::DataHistory;
 use crate::mirrors::Mirrors;
@@ -100,6 +101,8 @@ pub(super) struct TreeRecovery<'a> {
     pub(super) sources: &'a [Source],
     pub(super) history: DataHistory,
     pub(super) missing: RefCell<MissingContents>,
+    /// Files that were found at a later path than their upload, by their versions.
+    pub(super) moved: RefCell<BTreeMap<u64, Vec<RecoveredFile>>>,
     pub(super) summary: Summary,
 }
 
@@ -154,6 +157,7 @@ impl TreeRecovery<'_> {
                 self.summary.example = self.summary.example.take().or(example);
             }
             if after.is_none() {
+                self.remove_old_paths().await?;
                 return Ok(self.summary);
             }
         }
@@ -247,7 +251,12 @@ impl TreeRecovery<'_> {
         }
         // A mirror with the known file outweighs a guess. The other one then lists its object as a conflict.
         if let Some((object, location)) = later.or(undated.filter(|_| same.is_none())) {
-            return Some(file_of(&object, path.clone(), location));
+            let file = file_of(&object, path.clone(), location);
+            self.note_later(&file);
+            return Some(file);
+        }
+        if same.is_none() && row.size > 0 && !row.is_remote() {
+            same = self.find_protected(row).await;
         }
         let remote = row.remote();
         let own = remote.as_ref().and_then(|remote| {
@@ -274,6 +283,25 @@ impl TreeRecovery<'_> {
             None => return None,
         };
         Some(file_with(path.clone(), row, location))
+    }
+
+    /// Returns the copy that a protecting target has of the content of a file.
+    async fn find_protected(&self, row: &FileRow) -> Option<RemoteContent> {
+        let key = ContentId::of(row).key();
+        for source in self
+            .sources
+            .iter()
+            .filter(|source| source.mirror.is_none() && source.target.settings.protects)
+        {
+            if source
+                .find(&key)
+                .await
+                .is_some_and(|object| object.may_have_content_of(row))
+            {
+                return Some(source.location(key, ""));
+            }
+        }
+        None
     }
 
     async fn relate(&self, source: &Source, key: &str, object: &ObjectInfo, row: &FileRow) -> Relation {

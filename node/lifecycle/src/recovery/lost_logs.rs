@@ -28,14 +28,14 @@ use super::found_object::LostPeriod;
 use crate::history::DataHistory;
 
 /// File of a restored `DATA` with the beginning of a lost period that was not searched everywhere.
-pub(super) const UNSEARCHED_FILE: &str = "unsearched";
+pub(crate) const UNSEARCHED_FILE: &str = "unsearched";
 
 /// Tree of an association whose log was lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct LostTree {
+pub(crate) struct LostTree {
     /// Sequence that no event had before the loss, nor any higher one.
-    last_event: u64,
+    pub last_event: u64,
     /// The cluster has all changes up to this time, in Unix milliseconds.
     known_until_ms: i64,
     /// Time of the first start after the loss.
@@ -45,6 +45,21 @@ pub(super) struct LostTree {
 }
 
 impl LostTree {
+    /// Creates the tree of a loss that is noticed now, from the last known event and time.
+    pub(crate) fn new(event: u64, as_of_ms: i64) -> Self {
+        Self {
+            last_event: event + if event > 0 { LOST_CHANGES_GAP } else { 0 },
+            // A time in the future is that of a wrong clock, and says nothing.
+            known_until_ms: if as_of_ms > clock::now_ms() + DAY_MS {
+                0
+            } else {
+                as_of_ms
+            },
+            lost_at_ms: clock::now_ms(),
+            has_directories: false,
+        }
+    }
+
     pub(super) fn period(&self) -> LostPeriod {
         LostPeriod {
             known_until_ms: self.known_until_ms,
@@ -54,14 +69,14 @@ impl LostTree {
 }
 
 /// Returns the row of a lost tree, or the one that removes it.
-pub(super) fn row_of(association: AssociationId, lost: Option<&LostTree>) -> (Vec<u8>, Option<Vec<u8>>) {
+pub(crate) fn row_of(association: AssociationId, lost: Option<&LostTree>) -> (Vec<u8>, Option<Vec<u8>>) {
     let key = Consumer::LostTree.key(&[association.as_bytes()]);
     // The type always serialises.
     (key, lost.map(|lost| serde_json::to_vec(lost).unwrap_or_default()))
 }
 
 /// Reads the lost trees.
-pub(super) fn lost_trees(view: &dyn View) -> Result<BTreeMap<AssociationId, LostTree>, Error> {
+pub(crate) fn lost_trees(view: &dyn View) -> Result<BTreeMap<AssociationId, LostTree>, Error> {
     let mut found = BTreeMap::new();
     let (from, to) = Consumer::LostTree.range();
     view.scan(&from, &to, &mut |key, value| {
@@ -126,19 +141,15 @@ pub async fn continue_lost_logs(
     }
     let mut lost = KvBatch::default();
     for association in cluster.associations() {
-        let Some(last) = cluster.last_shipped(association).await? else {
-            continue;
-        };
-        let tree = LostTree {
-            last_event: last.event + if last.event > 0 { LOST_CHANGES_GAP } else { 0 },
-            // A time in the future is that of a wrong clock, and says nothing.
-            known_until_ms: if last.as_of_ms > clock::now_ms() + DAY_MS {
-                0
-            } else {
-                last.as_of_ms
+        let restored = lost_tree(rows.snapshot().as_ref(), association)?;
+        let tree = match (restored, cluster.last_shipped(association).await?) {
+            // The restore has known the time of each association.
+            (Some(restored), _) => LostTree {
+                lost_at_ms: clock::now_ms(),
+                ..restored
             },
-            lost_at_ms: clock::now_ms(),
-            has_directories: false,
+            (None, Some(last)) => LostTree::new(last.event, last.as_of_ms),
+            (None, None) => continue,
         };
         tracing::warn!(%association, "this node has lost the files of an association");
         lost.entries.push(row_of(association, Some(&tree)));

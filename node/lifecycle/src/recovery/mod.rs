@@ -1,4 +1,4 @@
-//! Recovery of lost files from mirrors and archives, and backups of a single node's cluster.
+//! Recovery of lost files from mirrors and archives.
 //!
 //! | module | contents |
 //! |---|---|
@@ -6,20 +6,16 @@
 //! | `lost_files`, `listed_files` | lost files, which get their rows back if a target has their content |
 //! | `source`, `found_object` | the mirrors and archives that are searched, and the file that an object is |
 //! | `contents` | requests for that content, until no file refers to a mirror |
-//! | `cluster_backup`, `backup_upload`, `sealed_file` | encrypted backups of accounts, tree and keys at targets |
-//! | `restored_data` | a new `DATA` from such a backup |
+//! | `moved_files` | the old paths of files that were moved in the lost period |
 //!
 //! Anti-entropy finds lost entries: the metadata cluster has their rows, and their home node has not.
 
-mod backup_upload;
-mod cluster_backup;
 mod contents;
 mod found_object;
 mod listed_files;
 mod lost_files;
 mod lost_logs;
-mod restored_data;
-mod sealed_file;
+mod moved_files;
 mod source;
 
 use std::cell::Cell;
@@ -42,7 +38,7 @@ use tokio::time::{Instant, timeout};
 use uuid::Uuid;
 
 use self::lost_files::{Summary, TreeRecovery};
-use self::lost_logs::{LostTree, lost_tree, lost_trees, row_of};
+use self::lost_logs::lost_tree;
 use self::source::{Source, search_requests, search_requests_of, sources_of};
 use crate::context::LifecycleContext;
 use crate::history::DataHistory;
@@ -50,8 +46,9 @@ use crate::holders::search_key;
 use crate::mirrors::Mirrors;
 use crate::recalls::Recalls;
 
+pub(crate) use self::lost_logs::{LostTree, UNSEARCHED_FILE, lost_trees, row_of};
 pub use self::lost_logs::{continue_lost_logs, include_unsearched, prepare_log};
-pub use self::restored_data::{RestoreOptions, RestoredData, restore};
+pub(crate) use self::source::unsearched_since;
 
 /// Interval at which requests of users and new mirrors are noticed.
 const TICK: Duration = Duration::from_secs(1);
@@ -121,27 +118,20 @@ struct Search {
     requested: BTreeSet<Uuid>,
 }
 
-/// Starts the jobs of the associations with losses, and writes backups of the cluster. Never returns.
+/// Starts the jobs of the associations with losses. Never returns.
 pub(crate) async fn watch(supervisor: &Supervisor<Recovery>) -> Infallible {
     let context = &supervisor.kind.context;
-    let losses = async {
-        loop {
-            if let Err(error) = start_jobs(supervisor) {
-                tracing::warn!(%error, "cannot read which lost files have to be recovered");
-            }
-            let found = timeout(TICK, context.cluster.wait_for_losses()).await;
-            for association in found.unwrap_or_default() {
-                if let Some(job) = supervisor.job(JobKey::whole(association)) {
-                    job.status().has_losses = true;
-                    job.wake();
-                }
+    loop {
+        if let Err(error) = start_jobs(supervisor) {
+            tracing::warn!(%error, "cannot read which lost files have to be recovered");
+        }
+        let found = timeout(TICK, context.cluster.wait_for_losses()).await;
+        for association in found.unwrap_or_default() {
+            if let Some(job) = supervisor.job(JobKey::whole(association)) {
+                job.status().has_losses = true;
+                job.wake();
             }
         }
-    };
-    tokio::select! {
-        biased;
-        never = losses => never,
-        never = cluster_backup::write_backups(context) => never,
     }
 }
 
@@ -290,6 +280,7 @@ impl Recovery {
             sources: &sources,
             history,
             missing: Default::default(),
+            moved: Default::default(),
             summary: Summary::default(),
         };
         // Without a target, no content can be found.

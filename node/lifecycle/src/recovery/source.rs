@@ -41,6 +41,21 @@ pub(super) fn search_requests_of(
     Ok(requests.remove(&association).unwrap_or_default())
 }
 
+/// Returns the beginning of the lost periods that await a search, of one association or of all.
+pub(crate) fn unsearched_since(
+    view: &dyn View,
+    association: Option<AssociationId>,
+) -> Result<Option<i64>, StoreError> {
+    let requests = read_requests(
+        view,
+        association
+            .as_ref()
+            .map_or(&[], |association| association.as_bytes()),
+    )?;
+    let losses = requests.values().flat_map(BTreeMap::values).flatten();
+    Ok(losses.map(|loss| loss.known_until_ms).min())
+}
+
 fn read_requests(view: &dyn View, prefix: &[u8]) -> Result<SearchRequests, StoreError> {
     let mut requests = SearchRequests::new();
     let (from, to) = (

@@ -147,7 +147,7 @@ impl<'c> Archive<'c> {
                 association: self.association,
                 mirror: None,
             },
-            path,
+            path: Some(path),
             row: &row,
             parts_in_memory: PARTS_IN_MEMORY,
             guard: None,

@@ -79,6 +79,16 @@ pub(super) enum Fault {
     Incomplete,
 }
 
+/// Treatment of the requests that read the claim of a fenced target.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ClaimReads {
+    /// They find nothing and take no time, so that a node at rest sends no requests.
+    Skipped,
+    Ordinary,
+    /// They fail with this status and error code, while other requests work.
+    Failing(u16, &'static str),
+}
+
 /// State of all stores.
 #[derive(Debug)]
 pub(super) struct BucketState {
@@ -88,7 +98,10 @@ pub(super) struct BucketState {
     pub(super) random: Random,
     /// Address of a foreign object that the node has replaced or deleted.
     pub(super) changed_foreign: Option<String>,
+    /// Addresses and contents of the objects that the node has deleted without a condition.
+    pub(super) deleted: Vec<(String, Bytes)>,
     pub(super) guarded: GuardedState,
+    pub(super) claim_reads: ClaimReads,
     /// Each request in flight has a clone.
     flights: Arc<()>,
 }
@@ -107,7 +120,9 @@ impl Buckets {
             faults: StoreFaults::default(),
             random: Random::new(seed),
             changed_foreign: None,
+            deleted: Vec::new(),
             guarded: GuardedState::default(),
+            claim_reads: ClaimReads::Skipped,
             flights: Arc::default(),
         };
         let state = Arc::new(Mutex::new(state));
@@ -222,7 +237,10 @@ impl BucketState {
     pub(super) fn change(&mut self, address: &str, object: Option<Object>) {
         let old = match object {
             Some(object) => self.objects.insert(address.to_owned(), object),
-            None => self.objects.remove(address),
+            None => self
+                .objects
+                .remove(address)
+                .inspect(|old| self.deleted.push((address.to_owned(), old.bytes.clone()))),
         };
         if old.is_some_and(|old| old.is_foreign && !old.is_given_up) {
             self.changed_foreign = Some(address.to_owned());

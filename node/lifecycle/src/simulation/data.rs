@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -10,11 +11,12 @@ use filegrid_common::chunk::Chunk;
 use filegrid_meta::cluster_state::MetadataStore;
 use filegrid_meta::state_machine::StateMachine as _;
 use filegrid_store::disk::sim::{Faults, Random, SimDisk};
-use filegrid_store::kv::MemoryStore;
+use filegrid_store::kv::{FjallStore, KvBatch, KvStore as _, MemoryStore};
 use filegrid_targets::OpenTarget;
 use tempfile::TempDir;
 
-use crate::recovery::{RestoreOptions, restore};
+use super::node::open_targets;
+use crate::restore::{RestoreOptions, restore};
 
 /// Filesystem in memory, where the syncs of small files cost nothing.
 const MEMORY_DIRECTORY: &str = "/dev/shm";
@@ -88,21 +90,35 @@ impl Data {
         self.remove_files();
     }
 
-    /// Replaces everything by the newest cluster backup at a target, as `filegrid restore` does.
-    pub(super) async fn restore(&mut self, target: &OpenTarget, random: &mut Random) {
+    /// Replaces everything by the named or the newest backup at a target, as `filegrid restore` does.
+    pub(super) async fn restore(&mut self, target: OpenTarget, backup: Option<&str>, random: &mut Random) {
         self.lose_logs(random);
         let restored = self
             .directory
             .path()
             .join(format!("restored-{:x}", random.next_u64()));
         let options = RestoreOptions {
-            target,
+            target: &Arc::new(target),
             secrets_key: &self.secrets_key(),
             data: &restored,
             node: None,
-            backup: None,
+            backup,
+            open_targets: &|registry, secrets| Ok(open_targets(registry, secrets, true)),
+            progress: &|_| {},
         };
-        restore(&options).await.unwrap();
+        if restore(&options).await.unwrap().associations.is_some() {
+            let (tree, mut batch) = (
+                FjallStore::open(&restored.join("tree")).unwrap(),
+                KvBatch::default(),
+            );
+            let mut copy = |key: &[u8], value: &[u8]| {
+                batch.put(key.to_vec(), value.to_vec());
+                ControlFlow::Continue(())
+            };
+            tree.snapshot().scan(&[0], &[u8::MAX], &mut copy).unwrap();
+            self.rows.write(batch).unwrap();
+            self.rows.persist().await.unwrap();
+        }
         self.member = open_member(&restored.join("meta/rows"));
         self.write_files(&read_files(&restored));
     }

@@ -16,7 +16,7 @@ use object_store::{
     PutPayload, PutResult, RenameOptions, Result,
 };
 
-use super::buckets::{BucketState, Buckets, Fault, Object, PendingCopy, host_of, join};
+use super::buckets::{BucketState, Buckets, ClaimReads, Fault, Object, PendingCopy, host_of, join};
 use super::clock_leaps::true_ms;
 use super::guarded_target::Conditions;
 use super::trace::show;
@@ -113,6 +113,11 @@ fn find_readable<'s>(state: &'s BucketState, address: &str) -> Result<&'s Object
     Ok(object)
 }
 
+/// Returns true for an object with random parts, whose length the trace must not show.
+fn is_backup(address: &str) -> bool {
+    address.ends_with(".backup") || address.contains("/.filegrid/state/")
+}
+
 fn unsupported<T>(operation: &str) -> Result<T> {
     panic!("the simulated store has no operation {operation}")
 }
@@ -132,8 +137,7 @@ impl ObjectStore for MemoryTarget {
             "not all stores have conditional writes"
         );
         let (address, bytes) = (self.address(location), Bytes::from(payload));
-        // Backups have random parts, whose length varies.
-        let is_backup = address.ends_with(".backup");
+        let is_backup = is_backup(&address);
         let line = format!(
             "PUT {address} {}",
             if is_backup { String::new() } else { show(&bytes) }
@@ -157,6 +161,14 @@ impl ObjectStore for MemoryTarget {
 
     async fn get_opts(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
         let address = self.address(location);
+        if address.contains("/.filegrid/epochs/") {
+            let state = self.buckets.state();
+            match state.claim_reads {
+                ClaimReads::Skipped => find(&state, &address).map(drop)?,
+                ClaimReads::Ordinary => {}
+                ClaimReads::Failing(status, code) => return Err(refusal(status, code)),
+            }
+        }
         let line = format!("{} {address}", if options.head { "HEAD" } else { "GET" });
         let get = |state: &mut BucketState, fault| {
             let object = if options.head {
@@ -192,7 +204,7 @@ impl ObjectStore for MemoryTarget {
                 attributes: object.attributes.clone(),
                 extensions: Default::default(),
             };
-            let is_backup = address.ends_with(".backup");
+            let is_backup = is_backup(&address);
             Ok((
                 result,
                 if is_backup {

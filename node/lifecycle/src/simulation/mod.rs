@@ -13,6 +13,7 @@
 //! | `buckets`, `memory_target` | stores with their faults; a target at one of them |
 //! | `partners`, `debts`, `odd_partner`, `flow_cases` | flows: with odd servers; with reused names; their partner |
 //! | `bucket_mirror`, `guarded_target` | a bucket mirror with an outside writer; its conditional and late requests |
+//! | `fence`, `protection`, `installation` | claims of a bucket; backups to a protecting target; the node of both |
 //! | `fixture` | a node without faults, for tests of single jobs |
 
 mod actions;
@@ -21,15 +22,18 @@ mod buckets;
 mod clock_leaps;
 mod data;
 mod debts;
+mod fence;
 pub(crate) mod fixture;
 mod flow_cases;
 mod guarded_target;
+mod installation;
 mod memory_target;
 mod node;
 mod odd_partner;
 mod oracle;
 mod partners;
 mod places;
+mod protection;
 mod run;
 mod settings;
 mod trace;

@@ -269,6 +269,23 @@ fn open_registry(data: &Data) -> Arc<RegistryCache> {
     registry
 }
 
+pub(super) fn open_targets(
+    registry: &Arc<RegistryCache>,
+    secrets: &Arc<SecretBox>,
+    is_read_only: bool,
+) -> Arc<Targets> {
+    let options = TargetOptions {
+        registry: Arc::clone(registry),
+        secrets: Arc::clone(secrets),
+        networks: AllowedNetworks::all(),
+        proxy: None,
+        ca: None,
+        directories: Vec::new(),
+        is_read_only,
+    };
+    Targets::new(options).unwrap()
+}
+
 fn prepare_jobs(
     shared: &Shared,
     cluster: &Arc<MetadataClient>,
@@ -292,16 +309,7 @@ fn prepare_jobs(
         scanner: None,
         scanner_max_bytes: 0,
     });
-    let targets = Targets::new(TargetOptions {
-        registry,
-        secrets,
-        networks: AllowedNetworks::all(),
-        proxy: None,
-        ca: None,
-        directories: Vec::new(),
-        is_read_only: false,
-    });
-    let targets = targets.unwrap();
+    let targets = open_targets(&registry, &secrets, false);
     targets.set_runtime(Handle::current());
     let health = Health::new("commit".to_owned(), "simulated", Arc::default());
     health.note_space((1 << 40, 1 << 40), 0, None);

@@ -239,6 +239,12 @@ impl Oracle {
     }
 
     fn check_tree(&mut self, tree: BTreeMap<String, FileRow>, bin: &BTreeMap<String, FileRow>) {
+        // A recovery repeats the moves of the lost period.
+        self.files.retain(|path, file| {
+            tree.contains_key(path)
+                || !file.is_restored
+                || tree.values().all(|row| row.version != file.row.version)
+        });
         if let Some(path) = self.files.keys().find(|path| !tree.contains_key(*path)) {
             panic!("kept: {path} is gone");
         }

@@ -146,22 +146,28 @@ impl Run {
         None
     }
 
-    /// Returns the directory of the newest cluster backup, as host and prefix.
-    pub(super) fn find_backup(&self) -> Option<(String, String)> {
+    /// Returns host, prefix and name of the newest cluster backup.
+    pub(super) fn find_backup(&self) -> Option<(String, String, String)> {
         let state = self.buckets.state();
         let backups = state.objects.iter().filter(|(_, object)| !object.is_foreign);
         let backups = backups.filter_map(|(address, _)| address.split_once("/.filegrid/backups/"));
-        let (place, _) = backups.max_by_key(|(_, name)| *name)?;
+        let (place, name) = backups.max_by_key(|(_, name)| *name)?;
         let (host, prefix) = place.split_once('/').unwrap_or((place, ""));
-        Some((host.to_owned(), prefix.to_owned()))
+        Some((
+            host.to_owned(),
+            prefix.to_owned(),
+            name.rsplit('/').next()?.to_owned(),
+        ))
     }
 
-    /// Restores the newest cluster backup, while the stores work.
+    /// Restores the newest cluster backup or the rounds beside it, while the stores work.
     async fn restore(&mut self) {
         let faults = std::mem::take(&mut self.buckets.state().faults);
-        let (host, prefix) = self.find_backup().unwrap();
+        let (host, prefix, name) = self.find_backup().unwrap();
+        let name = self.random.one_in(3).then_some(name.as_str());
+        self.trace.add(format_args!("restore {name:?}"));
         let target: OpenTarget = super::settings::open_target(&host, &prefix);
-        self.data.restore(&target, &mut self.random).await;
+        self.data.restore(target, name, &mut self.random).await;
         self.buckets.state().faults = faults;
     }
 

@@ -6,7 +6,7 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::rc::{Rc, Weak};
+use std::sync::{Arc, Weak};
 
 use filegrid_tree::{AssociationId, Change, View, apply};
 use serde::{Deserialize, Serialize};
@@ -14,9 +14,8 @@ use serde::{Deserialize, Serialize};
 use super::Committer;
 use crate::event_log::last_event;
 use crate::kv::{KvBatch, KvError, continue_if, read_decoded};
-use crate::moves::ChangedKeys;
 use crate::moves::owned_rows::association_of;
-use crate::{Consumer, EventLog, StoreError};
+use crate::{Consumer, EventLog, RowWatch, StoreError, WatchedRows};
 
 /// State of the copy that a log has of an association.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -93,8 +92,8 @@ pub(super) struct Residences {
     all: RefCell<BTreeMap<AssociationId, Residence>>,
     /// Those with a [`MoveTurn`].
     busy: RefCell<BTreeSet<AssociationId>>,
-    /// Those that are being sent.
-    watched: RefCell<BTreeMap<AssociationId, Weak<RefCell<ChangedKeys>>>>,
+    /// Those that are being sent, or backed up.
+    watched: RefCell<BTreeMap<AssociationId, Vec<Weak<RowWatch>>>>,
 }
 
 impl Residences {
@@ -117,13 +116,14 @@ impl Residences {
 
     /// Notes the keys of a change that is applied.
     pub(super) fn note_change(&self, change: &Change) -> Result<(), StoreError> {
-        if let Some(keys) = self
-            .watched
-            .borrow()
+        let watched = self.watched.borrow();
+        for watch in watched
             .get(&change.association)
-            .and_then(Weak::upgrade)
+            .into_iter()
+            .flatten()
+            .filter_map(Weak::upgrade)
         {
-            apply(change, &mut *keys.borrow_mut())?;
+            apply(change, &mut &*watch)?;
         }
         Ok(())
     }
@@ -240,12 +240,28 @@ impl Committer {
         association_of(key).map_or(Ok(()), |association| self.check_open(association))
     }
 
-    /// Adds the keys of an association that change to `keys`, until those are dropped.
-    pub(crate) fn watch_keys(&self, association: AssociationId, keys: &Rc<RefCell<ChangedKeys>>) {
-        self.residences
-            .watched
-            .borrow_mut()
-            .insert(association, Rc::downgrade(keys));
+    /// Passes the changed keys of an association to a watch, until that is dropped.
+    pub(crate) fn watch_keys(&self, association: AssociationId, watch: &Arc<RowWatch>) {
+        let (mut watched, new) = (self.residences.watched.borrow_mut(), Arc::downgrade(watch));
+        let watches = watched.entry(association).or_default();
+        watches.retain(|known| known.strong_count() > 0 && !known.ptr_eq(&new));
+        watches.push(new);
+    }
+
+    /// Takes the keys of a watch together with a snapshot. No batch can come between the two.
+    pub(crate) fn take_changes(
+        &self,
+        association: AssociationId,
+        watch: &Arc<RowWatch>,
+    ) -> Result<WatchedRows, StoreError> {
+        self.check_open(association)?;
+        self.watch_keys(association, watch);
+        let (view, sequence) = self.snapshot_with_sequence();
+        Ok(WatchedRows {
+            view,
+            sequence,
+            changed: watch.take(),
+        })
     }
 
     /// Returns the keys of the uploads that the accounts of an association can continue.
@@ -257,17 +273,17 @@ impl Committer {
             .collect()
     }
 
-    /// Writes rows to the tree, and notes those that a move has to send again.
+    /// Writes rows to the tree, and notes those that a move or a backup has to send again.
     pub(super) fn write_batch(&self, batch: KvBatch) -> Result<(), KvError> {
-        self.residences.watched.borrow_mut().retain(|association, keys| {
-            let Some(keys) = keys.upgrade() else { return false };
-            let own = batch
-                .entries
-                .iter()
-                .filter(|(key, _)| association_of(key) == Some(*association));
-            own.for_each(|(key, _)| keys.borrow_mut().add(key));
-            true
-        });
+        let watched = self.residences.watched.borrow();
+        for (key, _) in batch.entries.iter().take_while(|_| !watched.is_empty()) {
+            let watches = association_of(key).and_then(|association| watched.get(&association));
+            watches
+                .into_iter()
+                .flatten()
+                .filter_map(Weak::upgrade)
+                .for_each(|watch| watch.note(key));
+        }
         self.rows.write(batch)
     }
 

@@ -1,6 +1,5 @@
 //! Source of a move: sends all rows of an association with their blobs, then those that have changed.
 
-use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -10,13 +9,12 @@ use filegrid_base::uring::AlignedBuf;
 use filegrid_tree::{AssociationId, BlobId, Extent, RowKind, keys};
 use rkyv::rancor::Error as ArchiveError;
 
-use super::ChangedKeys;
 use super::message::{BlobPart, LackedBlob, MoveReply, MoveRequest, invalid_message};
 use super::owned_rows::{
     KeyRange, RowList, association_ranges, directories_of, directory_ranges, extents_in, only, take_rows,
 };
 use crate::limits::{MOVE_STEP_BYTES, MOVE_STEP_COUNT};
-use crate::{BlobLocation, Committer, PinSet, Pinned, Store, StoreError};
+use crate::{BlobLocation, Committer, Interest, PinSet, Pinned, RowWatch, Store, StoreError};
 
 /// Connection to the destination of a move.
 pub trait MoveLink {
@@ -31,8 +29,7 @@ pub struct MoveSender<L> {
     store: Store,
     committer: Rc<Committer>,
     association: AssociationId,
-    /// The committer adds to these while they exist.
-    changed: Rc<RefCell<ChangedKeys>>,
+    changed: Arc<RowWatch>,
     /// Keys of the uploads of accounts in the last round. They name no association, and are few.
     uploads: BTreeSet<Vec<u8>>,
 }
@@ -63,7 +60,7 @@ impl<L: MoveLink> MoveSender<L> {
             store: store.clone(),
             committer: store.committer_of(association)?,
             association,
-            changed: Rc::default(),
+            changed: RowWatch::new(|_| Interest::Quiet),
             uploads: BTreeSet::new(),
         };
         sender.call(&MoveRequest::Begin).await?;

@@ -6,18 +6,16 @@
 //! | module | contents |
 //! |---|---|
 //! | `owned_rows` | the rows that belong to an association |
-//! | `departure`, `changed_keys` | the source, which sends ranges of rows in rounds; the ranges of its next round |
+//! | `departure` | the source, which sends ranges of rows in rounds |
 //! | `message` | its requests, and their replies |
 //! | `arrival` | the destination |
 //! | `erase` | removal of a copy |
 
 mod arrival;
-mod changed_keys;
 mod departure;
 mod erase;
 mod message;
 pub(crate) mod owned_rows;
 
-pub(crate) use self::changed_keys::ChangedKeys;
 pub use self::departure::{MoveLink, MoveSender};
 pub use self::message::failure_reply;

@@ -92,12 +92,13 @@ impl ContentRow {
 }
 
 /// First key, and the first one after the range.
-pub(crate) type KeyRange = (Vec<u8>, Vec<u8>);
+pub type KeyRange = (Vec<u8>, Vec<u8>);
 /// Keys with their values, in order.
 pub(crate) type RowList = Vec<(Vec<u8>, Vec<u8>)>;
 
 /// Returns the range of the keys with a prefix, which begins with a letter.
-pub(crate) fn with_prefix(prefix: Vec<u8>) -> KeyRange {
+#[must_use]
+pub fn with_prefix(prefix: Vec<u8>) -> KeyRange {
     let mut end = prefix.clone();
     while end.pop_if(|last| *last == u8::MAX).is_some() {}
     end.last_mut().into_iter().for_each(|last| *last += 1);
@@ -105,7 +106,7 @@ pub(crate) fn with_prefix(prefix: Vec<u8>) -> KeyRange {
 }
 
 /// Returns the range with one key.
-pub(super) fn only(key: Vec<u8>) -> KeyRange {
+pub(crate) fn only(key: Vec<u8>) -> KeyRange {
     let end = [key.as_slice(), &[0]].concat();
     (key, end)
 }
@@ -134,18 +135,19 @@ pub(super) fn directory_of(key: &[u8]) -> Option<DirId> {
 }
 
 /// Returns the beginning of a key up to the end of its association or directory.
-pub(super) fn prefix_of(key: &[u8]) -> &[u8] {
+pub(crate) fn prefix_of(key: &[u8]) -> &[u8] {
     let offset = association_offset(key).or_else(|| directory_of(key).map(|_| 1));
     offset.and_then(|offset| key.get(..offset + 16)).unwrap_or(key)
 }
 
 /// Returns the range with the root directory and the bin.
-fn roots_of(association: AssociationId) -> KeyRange {
+#[must_use]
+pub fn roots_of(association: AssociationId) -> KeyRange {
     with_prefix(keys::row(ROOTS, &root_name(association)))
 }
 
 /// Returns the ranges of the rows that name an association in a log.
-pub(super) fn association_ranges(association: AssociationId, log: u8) -> impl Iterator<Item = KeyRange> {
+pub(crate) fn association_ranges(association: AssociationId, log: u8) -> impl Iterator<Item = KeyRange> {
     let mut fronts: Vec<Vec<u8>> = Vec::new();
     for &kind in RowKind::ALL {
         match Owner::of(kind) {
@@ -201,7 +203,11 @@ pub(crate) fn invalid_upload() -> StoreError {
 }
 
 /// Reads the first rows of a range, and moves its beginning behind them. An empty range is at its end.
-pub(super) fn take_rows(view: &dyn View, (from, to): &mut KeyRange) -> Result<RowList, StoreError> {
+///
+/// # Errors
+///
+/// If the tree cannot be read.
+pub fn take_rows(view: &dyn View, (from, to): &mut KeyRange) -> Result<RowList, StoreError> {
     let (mut rows, mut bytes, mut next) = (Vec::new(), 0, None);
     view.scan(from, to, &mut |key, value| {
         if rows.len() >= MOVE_STEP_COUNT || bytes >= MOVE_STEP_BYTES {
@@ -217,7 +223,7 @@ pub(super) fn take_rows(view: &dyn View, (from, to): &mut KeyRange) -> Result<Ro
 }
 
 /// Returns all directories of an association, also detached ones, each after one that leads to it.
-pub(super) async fn directories_of(
+pub(crate) async fn directories_of(
     view: &dyn View,
     association: AssociationId,
 ) -> Result<Vec<DirId>, StoreError> {

@@ -90,6 +90,15 @@ impl Registry {
         self.association_state(association)?.association().home
     }
 
+    /// Returns the node whose history records the changes of the operators.
+    #[must_use]
+    pub fn keeper_of_operators(&self) -> Option<u64> {
+        let homes = self
+            .associations()
+            .filter_map(|state| Some(state.association().home?.node));
+        homes.min().or_else(|| self.taken_over().next())
+    }
+
     /// Returns the unfinished move of an association. Costs no lookup without groups.
     #[must_use]
     pub fn move_of(&self, association: AssociationId) -> Option<&AssociationMove> {

@@ -67,7 +67,8 @@ impl Resolver<'_> {
             (Precondition::Version(_), _) => return Err(TreeError::Stale(path.to_string())),
         }
         let mut row = self.file_row(file, old.as_ref());
-        if remote.is_some() {
+        row.set_adopted(remote.is_some());
+        if remote.is_some() && row.size > 0 {
             row.set_remote(remote);
             row.set_crc32(None);
         }
@@ -162,6 +163,7 @@ impl Resolver<'_> {
         row.set_placeholder(None);
         row.set_digests(None);
         row.set_remote(None);
+        row.set_adopted(false);
         row.set_crc32(Some(file.content.crc32));
         row
     }

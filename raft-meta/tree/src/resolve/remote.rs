@@ -67,7 +67,7 @@ impl Resolver<'_> {
                 base: file.replaces.map_or(Precondition::Absent, Precondition::Version),
                 mtime: Some(file.mtime),
             };
-            self.publish_one(&new, true, (!is_empty).then_some(&file.remote))?;
+            self.publish_one(&new, true, Some(&file.remote))?;
         }
         if !has_events {
             self.events.fill(0);

@@ -57,6 +57,7 @@ use crate::upload::TransferError;
 
 pub use self::backlog::BucketStatus;
 pub(super) use self::directories::DirectoryGuard;
+pub(super) use self::requests::held_prefix;
 pub use self::rules::check_bucket_places;
 pub use self::upkeep::find_dependents;
 

@@ -45,7 +45,7 @@ pub(super) struct Bucket {
 }
 
 /// Returns the beginning of the keys of a mirror's held objects.
-pub(super) fn held_prefix(files: &MirroredFiles) -> String {
+pub(in crate::mirrors) fn held_prefix(files: &MirroredFiles) -> String {
     format!(
         "{INTERNAL_DIRECTORY}/held/{}/{}/",
         files.association, files.mirror

@@ -186,7 +186,7 @@ impl Step {
         let bucket = &self.bucket;
         let file = FileToUpload {
             owner: bucket.owner(),
-            path: &self.full_path,
+            path: Some(&self.full_path),
             row,
             parts_in_memory: self.parts_in_memory,
             guard: Some(guard),

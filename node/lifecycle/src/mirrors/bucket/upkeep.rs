@@ -1,5 +1,6 @@
 //! Deletes held objects and rows that nothing needs, and fetches the files that leave the bucket.
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
@@ -37,6 +38,8 @@ const STALLED_PAUSE_MAX: Duration = Duration::from_secs(300);
 const SEARCH_REST_FACTOR: u32 = 9;
 /// Files that one search requests.
 const FETCHED_MAX_COUNT: usize = 2000;
+/// Held objects that wait for the next round of a backup. Others wait for a later one.
+const UNNEEDED_MAX_COUNT: usize = 10_000;
 
 /// Rounds over the rows of a mirror.
 pub(super) struct Upkeep {
@@ -54,6 +57,8 @@ pub(super) struct Upkeep {
     /// Number of the files that have left the directory, and whose objects were gone before their fetch.
     pub lost_count: u64,
     deletes_count: usize,
+    /// Held objects to which only the last round of a backup may refer, and since when.
+    unneeded: BTreeMap<String, Instant>,
 }
 
 /// Position in one kind of rows, or the time at which it is read again.
@@ -94,6 +99,7 @@ impl Upkeep {
             is_draining: false,
             lost_count: 0,
             deletes_count: 0,
+            unneeded: BTreeMap::new(),
         }
     }
 }
@@ -266,8 +272,18 @@ impl Mirror {
             let is_kept = (may_wait && until_ms > Some(trusted_clock::now().earliest_ms()))
                 || bucket.unfinished.borrow().contains(key)
                 || (bucket.is_needed(&object)? && BucketRule::KeepHeld.applies());
+            let since = self
+                .bucket
+                .upkeep
+                .unneeded
+                .remove(key)
+                .unwrap_or_else(clock::monotonic);
             if may_delete && !is_kept {
-                self.delete_held(bucket, key.clone(), may_wait && until_ms.is_none());
+                if self.context.rounds.flush(self.key.association, since) {
+                    self.delete_held(bucket, key.clone(), may_wait && until_ms.is_none());
+                } else if self.bucket.upkeep.unneeded.len() < UNNEEDED_MAX_COUNT {
+                    self.bucket.upkeep.unneeded.insert(key.clone(), since);
+                }
                 continue;
             }
             self.bucket.upkeep.held.kept_count += 1;

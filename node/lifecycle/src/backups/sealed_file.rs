@@ -74,8 +74,13 @@ impl<W: Write> SealingWriter<W> {
         Ok(Self {
             to,
             cipher: ChunkCipher::new(secrets, purpose, header).map_err(io::Error::other)?,
-            chunk: Vec::with_capacity(CHUNK_BYTES + AES_256_GCM.tag_len()),
+            chunk: Vec::new(),
         })
+    }
+
+    /// Returns the writer of the encrypted bytes.
+    pub(super) fn output(&mut self) -> &mut W {
+        &mut self.to
     }
 
     /// Writes the last chunk.
@@ -122,7 +127,7 @@ impl<W: Write> Write for SealingWriter<W> {
 /// # Errors
 ///
 /// A message with the cause, for example that another secrets key is needed.
-pub(super) fn unseal<R: Read>(
+pub(crate) fn unseal<R: Read>(
     mut from: R,
     secrets: &SecretBox,
     purpose: &str,

@@ -1,7 +1,7 @@
 //! Backups of accounts, tree and keys of a single node, at the targets of its mirrors and archives.
 //!
-//! A node whose metadata member is embedded would lose them with its disk. A backup contains all associations. So it
-//! only goes to targets of the operator, or to that of a customer who is alone on the server.
+//! A node whose metadata member is embedded would lose them with its disk. These backups reach further back than
+//! rounds, and need no bucket.
 //!
 //! # Layout
 //!
@@ -11,7 +11,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::io::{self, Write};
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,40 +18,37 @@ use bytes::Bytes;
 use filegrid_auth::SecretBox;
 use filegrid_base::{clock, uring};
 use filegrid_common::backoff::Backoff;
-use filegrid_common::registry::{Registry, RegistryPosition, ResourceKind};
-use filegrid_common::{calendar, key_file, text_file};
+use filegrid_common::calendar;
+use filegrid_common::registry::RegistryPosition;
 use filegrid_meta::backup::{applied_entries, write_store};
 use filegrid_meta::cluster_state::MetadataStore;
-use filegrid_store::RemoteFileScan;
 use filegrid_targets::{OpenTarget, TargetError};
-use filegrid_tree::AssociationId;
 use futures::TryStreamExt as _;
 use object_store::path::Path as ObjectPath;
 use object_store::{ObjectMeta, ObjectStoreExt as _};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
-use uuid::Uuid;
 
 use super::backup_upload::BackupUpload;
-use super::lost_logs::{UNSEARCHED_FILE, lost_trees};
+use super::progress::Part;
 use super::sealed_file::SealingWriter;
-use super::source::search_requests;
+use super::server_keys::read_keys;
+use super::{Backup, Failure};
 use crate::context::LifecycleContext;
+use crate::recovery::{UNSEARCHED_FILE, lost_trees, unsearched_since};
 
 /// Directory of all backups at a target.
-pub(super) const DIRECTORY: &str = ".filegrid/backups";
+pub(crate) const DIRECTORY: &str = ".filegrid/backups";
 /// Kind of the sealed file.
-pub(super) const PURPOSE: &str = "cluster backup";
+pub(crate) const PURPOSE: &str = "cluster backup";
 /// Last part of the name of a backup.
-pub(super) const EXTENSION: &str = ".backup";
-/// Directories of `DATA` with keys that clients know.
-const KEY_DIRECTORIES: [&str; 2] = ["ssh", "tls"];
-/// Longest file with a key or certificate.
-const KEY_FILE_MAX_BYTES: u64 = 64 << 10;
+pub(crate) const EXTENSION: &str = ".backup";
 
 /// Interval at which changes are noticed.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// Longest wait for the rounds before a backup.
+const ROUNDS_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pauses after failures.
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_secs(300));
 /// Pause before the backup of a changed registry, as a multiple of the time that the last backup took.
@@ -72,144 +68,81 @@ const KEPT_HOURS_COUNT: usize = 10;
 /// Start of a backup: identity of the node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Manifest {
+pub(crate) struct Manifest {
     /// ID of the node.
-    pub(super) node: u64,
+    pub(crate) node: u64,
     /// Number of its logs.
-    pub(super) logs: u8,
+    pub(crate) logs: u8,
     /// Start number at the time of the backup.
-    pub(super) start_number: u32,
+    pub(crate) start_number: u32,
     /// Files of `DATA` with host keys, certificates and an unsearched period, by their relative path.
-    pub(super) files: BTreeMap<String, String>,
+    pub(crate) files: BTreeMap<String, String>,
 }
 
-/// Owner and ID of a target.
-type TargetKey = (AssociationId, Uuid);
-
-/// Next backup at a target.
-struct Schedule {
-    /// Time of the next one if only files have changed.
+/// Last backup at a target since the start of its job.
+struct Written {
+    registry: RegistryPosition,
+    /// Number of entries that the member had applied.
+    entries: u64,
+    /// Time of the next backup if only files have changed.
     next: Instant,
-    /// Earliest time of any.
-    not_before: Instant,
-    backoff: Backoff,
-    /// Registry and entries of the metadata member that the last backup of this start contains.
-    written: Option<(RegistryPosition, u64)>,
 }
 
-/// Writes backups while something changes. Never returns.
-pub(super) async fn write_backups(context: &LifecycleContext) -> Infallible {
-    if !context.cluster.is_embedded() {
-        return std::future::pending().await;
-    }
-    let mut schedules: BTreeMap<TargetKey, Schedule> = BTreeMap::new();
-    let mut known = None;
-    loop {
-        sleep(CHECK_INTERVAL).await;
-        // A backup claims to know everything up to its time. A second recovery would not search the lost period.
-        if !lost_trees(context.client.view().as_ref()).is_ok_and(|lost| lost.is_empty()) {
-            continue;
-        }
-        let registry = context.registrar.current();
-        if known.replace(registry.position()) != Some(registry.position()) {
-            let targets = backup_targets(context, &registry).await;
-            schedules.retain(|target, _| targets.contains(target));
-            for target in targets {
-                schedules.entry(target).or_insert_with(|| Schedule {
-                    next: Instant::now(),
-                    not_before: Instant::now(),
-                    backoff: RETRY_BACKOFF,
-                    written: None,
-                });
-            }
-        }
-        for (target, schedule) in &mut schedules {
-            if let Err(error) = schedule.write_if_due(context, *target, registry.position()).await {
-                tracing::warn!(target = %target.1, error, "cannot write a cluster backup to a storage target");
-                schedule.not_before = Instant::now() + schedule.backoff.next_delay();
-            }
+impl Backup<'_> {
+    /// Writes backups while something changes.
+    pub(super) async fn write_member_backups(&self) -> Infallible {
+        let (mut written, mut backoff, mut pause) = (None, RETRY_BACKOFF, Duration::ZERO);
+        loop {
+            sleep(pause.max(CHECK_INTERVAL)).await;
+            pause = match self.write_if_due(&mut written).await {
+                Ok(duration) => {
+                    backoff.reset();
+                    (duration * PAUSE_FACTOR).min(PAUSE_MAX)
+                }
+                Err(error) => {
+                    tracing::warn!(target = %self.target.id, %error, "cannot write a cluster backup to a storage target");
+                    self.note_failure(Part::Member, &error);
+                    backoff.next_delay()
+                }
+            };
         }
     }
-}
 
-/// Returns the targets that have files or will get some, and may have a backup of all associations.
-async fn backup_targets(context: &LifecycleContext, registry: &Registry) -> BTreeSet<TargetKey> {
-    let is_alone = registry.associations().len() == 1;
-    // The target of a flow belongs to a partner, who would process the backup.
-    let users = registry
-        .resources()
-        .filter(|resource| resource.enabled && resource.kind != ResourceKind::Flow);
-    let used: BTreeSet<_> = users.flat_map(|resource| &resource.uses).collect();
-    // An association can read and change all of a target that is reserved for it.
-    let operators = registry
-        .resources_of(AssociationId::NIL, ResourceKind::Target)
-        .filter(|target| target.reserved_for().is_none());
-    let own = registry
-        .resources()
-        .filter(|resource| is_alone && resource.kind == ResourceKind::Target);
-    let mut targets = BTreeSet::new();
-    for target in operators.chain(own).filter(|target| target.enabled) {
-        if used.contains(&target.id) || has_content(context, registry, target.id).await {
-            targets.insert((target.association, target.id));
-        }
-    }
-    targets
-}
-
-/// Returns true if files have their only content at a target, although its rule may be gone.
-async fn has_content(context: &LifecycleContext, registry: &Registry, target: Uuid) -> bool {
-    for state in registry.associations() {
-        let mut scan = RemoteFileScan::of_target(state.association().key, target.as_bytes());
-        while let Ok(Some(files)) = scan.step(context.client.view().as_ref()) {
-            if !files.is_empty() {
-                return true;
-            }
-            tokio::task::yield_now().await;
-        }
-    }
-    false
-}
-
-impl Schedule {
     /// Writes a backup soon after a change of the registry, which tells a recovery where the files are.
     ///
-    /// Changes of files wait longer, since their objects tell them too.
-    async fn write_if_due(
-        &mut self,
-        context: &LifecycleContext,
-        (owner, id): TargetKey,
-        registry: RegistryPosition,
-    ) -> Result<(), String> {
-        let begun = Instant::now();
-        let Some(store) = context
-            .cluster
-            .member_store()
-            .filter(|_| self.not_before <= begun)
-        else {
-            return Ok(());
+    /// Changes of files wait longer, since their objects tell them too. Returns the time that it took.
+    async fn write_if_due(&self, written: &mut Option<Written>) -> Result<Duration, Failure> {
+        let context = self.context;
+        let Some(store) = context.cluster.member_store() else {
+            return Ok(Duration::ZERO);
         };
-        let applied = applied_entries(store).map_err(|error| error.to_string())?;
-        let is_due = |(written, entries)| written != registry || (entries != applied && self.next <= begun);
-        if !self.written.is_none_or(is_due) {
-            return Ok(());
+        let (registry, entries) = (context.registrar.current().position(), applied_entries(store)?);
+        let is_due = |last: &Written| {
+            last.registry != registry || (last.entries != entries && last.next <= Instant::now())
+        };
+        // A backup claims to know everything up to its time. A second recovery would not search the lost period.
+        if !written.as_ref().is_none_or(is_due) || !lost_trees(context.client.view().as_ref())?.is_empty() {
+            return Ok(Duration::ZERO);
         }
-        let target = context
-            .targets
-            .open(owner, id)
-            .map_err(|error| error.to_string())?;
+        self.note_waiting(Part::Member);
+        // A restore prefers the rounds, unless that of the registry is much older than this backup.
+        self.job.status().registry = None;
+        let mut jobs = self.supervisor.jobs();
+        jobs.retain(|job| job.key.id == self.target.id);
+        self.kind.wait_for_rounds(&jobs, ROUNDS_TIMEOUT).await;
+        let (target, begun) = (self.open_target()?, clock::monotonic());
         write_backup(context, store, &target).await?;
-        let written = remove_old(&target, context.node).await;
-        let written = written.map_err(|error| error.to_string())?;
-        let bytes = written.as_ref().map_or(0, |written| written.size);
-        tracing::info!(target = %id, bytes, "wrote an encrypted cluster backup to a storage target");
-        let now = Instant::now();
-        *self = Self {
-            next: now + interval(bytes),
-            not_before: now + ((now - begun) * PAUSE_FACTOR).min(PAUSE_MAX),
-            backoff: RETRY_BACKOFF,
-            written: Some((registry, applied)),
-        };
-        Ok(())
+        let bytes = remove_old(&target, context.node)
+            .await?
+            .map_or(0, |written| written.size);
+        tracing::info!(target = %target.id, bytes, "wrote an encrypted cluster backup to a storage target");
+        self.note_saved(Part::Member, begun);
+        *written = Some(Written {
+            registry,
+            entries,
+            next: Instant::now() + interval(bytes),
+        });
+        Ok(clock::monotonic() - begun)
     }
 }
 
@@ -219,12 +152,12 @@ fn interval(bytes: u64) -> Duration {
 }
 
 /// Returns the time that the name of a backup contains, in Unix milliseconds.
-pub(super) fn taken_ms(location: &ObjectPath) -> Option<i64> {
+pub(crate) fn taken_ms(location: &ObjectPath) -> Option<i64> {
     calendar::parse(location.filename()?.strip_suffix(EXTENSION)?)
 }
 
 /// Lists the backups of a node, the newest last.
-pub(super) async fn list_backups(target: &OpenTarget, node: u64) -> Result<Vec<ObjectMeta>, TargetError> {
+pub(crate) async fn list_backups(target: &OpenTarget, node: u64) -> Result<Vec<ObjectMeta>, TargetError> {
     let directory =
         ObjectPath::parse(format!("{DIRECTORY}/{node:016x}")).map_err(object_store::Error::from)?;
     let mut written: Vec<_> = target.store.list(Some(&directory)).try_collect().await?;
@@ -274,9 +207,8 @@ async fn write_backup(
     let node = context.node;
     let start = store.producer(node, 0).map(|producer| producer.start.number);
     let mut files = read_keys(&context.data);
-    let searches = search_requests(context.client.view().as_ref()).map_err(|error| error.to_string())?;
-    let losses = searches.values().flat_map(BTreeMap::values).flatten();
-    if let Some(since_ms) = losses.map(|loss| loss.known_until_ms).min() {
+    let unsearched = unsearched_since(context.client.view().as_ref(), None);
+    if let Some(since_ms) = unsearched.map_err(|error| error.to_string())? {
         files.insert(UNSEARCHED_FILE.to_owned(), format!("{since_ms}\n"));
     }
     let manifest = Manifest {
@@ -348,42 +280,9 @@ impl Write for ChannelWriter {
     }
 }
 
-/// Reads the host keys and certificates that this node has created. Clients would not accept others.
-fn read_keys(data: &Path) -> BTreeMap<String, String> {
-    let mut files = BTreeMap::new();
-    for directory in KEY_DIRECTORIES {
-        // Configured keys are elsewhere.
-        let Ok(entries) = std::fs::read_dir(data.join(directory)) else {
-            continue;
-        };
-        for entry in entries.flatten() {
-            let is_small = entry
-                .metadata()
-                .is_ok_and(|file| file.is_file() && file.len() <= KEY_FILE_MAX_BYTES);
-            // An operator may have put a key in binary form here.
-            let read = |path: &Path| text_file::read(path).or_else(|_| key_file::ssh_private_key(path));
-            if is_small
-                && let Some(name) = entry.file_name().to_str()
-                && let Ok(text) = read(&entry.path())
-            {
-                files.insert(format!("{directory}/{name}"), text);
-            }
-        }
-    }
-    files
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_host_key_in_der_is_saved_as_pem() {
-        let (data, key) = (tempfile::tempdir().unwrap(), rcgen::KeyPair::generate().unwrap());
-        std::fs::create_dir(data.path().join("ssh")).unwrap();
-        std::fs::write(data.path().join("ssh/key"), key.serialize_der()).unwrap();
-        assert_eq!(read_keys(data.path())["ssh/key"], key.serialize_pem());
-    }
 
     #[test]
     fn large_backups_are_less_frequent() {
@@ -407,15 +306,5 @@ mod tests {
         assert_eq!(taken_ms(&location), calendar::parse("20261224100000"));
         let other = ObjectPath::parse(".filegrid/backups/1/notes.txt").unwrap();
         assert_eq!(taken_ms(&other), None);
-    }
-
-    #[test]
-    fn keys_are_read_by_their_path() {
-        let data = tempfile::tempdir().unwrap();
-        std::fs::create_dir(data.path().join("ssh")).unwrap();
-        std::fs::write(data.path().join("ssh/ed25519"), "key").unwrap();
-        std::fs::write(data.path().join("state"), "other").unwrap();
-        let expected = BTreeMap::from([("ssh/ed25519".to_owned(), "key".to_owned())]);
-        assert_eq!(read_keys(data.path()), expected);
     }
 }

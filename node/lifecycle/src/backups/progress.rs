@@ -1,0 +1,113 @@
+//! How far each part of a backup has come.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::sync::Arc;
+use std::time::Instant;
+
+use filegrid_base::clock;
+use filegrid_common::registry::{Registry, RegistryPosition};
+use filegrid_store::{Interest, RowWatch};
+use tokio::sync::watch;
+
+use super::Backup;
+
+/// Work of a job that succeeds or fails by itself.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Part {
+    /// Rounds of the registry.
+    Registry,
+    /// Rounds of an association, or of the operators' history.
+    Rows,
+    /// Backups of the embedded member.
+    Member,
+    /// Contents of files at a protecting target.
+    Contents,
+}
+
+#[derive(Default)]
+pub(super) struct PartProgress {
+    /// Moment up to which all changes are saved, and the end of that work in Unix milliseconds.
+    pub saved: Option<(Instant, i64)>,
+    /// Time since which changes wait, in Unix milliseconds.
+    pub waiting_since: Option<i64>,
+    pub error: Option<String>,
+    watch: Option<Arc<RowWatch>>,
+}
+
+/// Status of a job.
+#[derive(Default)]
+pub(crate) struct Progress {
+    /// Empty until the job runs.
+    pub(super) parts: BTreeMap<Part, PartProgress>,
+    /// Registry of the last round that has begun; `None` makes a round due.
+    pub(super) registry: Option<RegistryPosition>,
+    /// Ends the pause before the next round.
+    pub(super) hurry: watch::Sender<()>,
+}
+
+impl Progress {
+    /// Returns true if a part has nothing to save.
+    pub(super) fn is_current(&self, part: Part, registry: &Registry) -> bool {
+        self.parts.get(&part).is_none_or(|progress| {
+            progress.waiting_since.is_none()
+                && progress.watch.as_ref().is_none_or(|watch| !watch.is_due())
+                && (part != Part::Registry || self.registry == Some(registry.position()))
+        })
+    }
+
+    /// Returns true if a part has saved all changes up to a moment.
+    pub(super) fn has_saved(&self, part: Part, moment: Instant, registry: &Registry) -> bool {
+        let saved = self.parts.get(&part).and_then(|progress| progress.saved);
+        saved.is_some_and(|(until, _)| until > moment) || self.is_current(part, registry)
+    }
+
+    /// Returns true if the rounds have all changes up to a moment, or fail. Otherwise hurries them.
+    pub(super) fn flush(&self, moment: Instant, registry: &Registry) -> bool {
+        let is_flushed = [Part::Registry, Part::Rows].into_iter().all(|part| {
+            self.has_saved(part, moment, registry)
+                || self.parts.get(&part).is_some_and(|part| part.error.is_some())
+        });
+        if !is_flushed {
+            self.hurry.send_replace(());
+        }
+        is_flushed
+    }
+}
+
+impl Backup<'_> {
+    pub(super) fn update<T>(&self, part: Part, change: impl FnOnce(&mut PartProgress) -> T) -> T {
+        change(self.job.status().parts.entry(part).or_default())
+    }
+
+    /// Creates the watch that tells if a part has changes to save.
+    pub(super) fn watch(&self, part: Part, interest: fn(&[u8]) -> Interest) -> Arc<RowWatch> {
+        self.update(part, |progress| {
+            Arc::clone(progress.watch.insert(RowWatch::new(interest)))
+        })
+    }
+
+    pub(super) fn note_waiting(&self, part: Part) {
+        self.update(part, |progress| {
+            *progress.waiting_since.get_or_insert_with(clock::now_ms)
+        });
+    }
+
+    pub(super) fn note_saved(&self, part: Part, until: Instant) {
+        self.update(part, |progress| {
+            (progress.saved, progress.waiting_since, progress.error) =
+                (Some((until, clock::now_ms())), None, None);
+        });
+    }
+
+    pub(super) fn note_failure(&self, part: Part, error: &dyn Display) {
+        self.note_waiting(part);
+        if self
+            .update(part, |progress| progress.error.replace(error.to_string()))
+            .is_none()
+        {
+            let (association, target) = (self.job.key.association, self.target.id);
+            tracing::info!(%association, %target, ?part, %error, "cannot write a part of the backup; retrying");
+        }
+    }
+}

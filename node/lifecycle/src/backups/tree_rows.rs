@@ -1,0 +1,121 @@
+//! Rows of an association, or of the operators' history, as a source of rounds.
+
+use std::iter;
+use std::sync::Arc;
+use std::time::Duration;
+
+use filegrid_base::uring;
+use filegrid_store::saved_rows::{KeyRange, entry_ranges, is_saved, state_ranges, take_rows, with_prefix};
+use filegrid_store::{Consumer, Interest, RowWatch, StoreError, WatchedRows};
+use filegrid_tree::{AssociationId, RowKind, View};
+
+use super::progress::Part;
+use super::round::{Edit, Header, Stream};
+use super::series::{Edits, RowSource};
+use super::{Backup, Failure};
+use crate::context::LifecycleContext;
+use crate::history::DataHistory;
+use crate::mirrors::is_object_row;
+
+pub(super) struct TreeRows<'a> {
+    context: &'a LifecycleContext,
+    association: AssociationId,
+    watch: Arc<RowWatch>,
+}
+
+/// Files, events and what jobs have delivered cause a round. The status of a job only joins the next one.
+fn interest(key: &[u8]) -> Interest {
+    let is_event = Consumer::LastActivity.owns(key) || Consumer::OpenDelivery.owns(key);
+    if RowKind::Entry.owns(key) || is_event || is_object_row(key) {
+        Interest::Due
+    } else if is_saved(key) {
+        Interest::Quiet
+    } else {
+        Interest::Ignored
+    }
+}
+
+impl<'a> TreeRows<'a> {
+    pub(super) fn new(backup: &Backup<'a>) -> Self {
+        Self {
+            context: backup.context,
+            association: backup.job.key.association,
+            watch: backup.watch(Part::Rows, interest),
+        }
+    }
+}
+
+impl RowSource for TreeRows<'_> {
+    const PART: Part = Part::Rows;
+    const INTERVAL: Duration = Duration::from_secs(10);
+
+    fn stream(&self) -> Stream {
+        if self.association.is_nil() {
+            Stream::Operators(self.context.node)
+        } else {
+            Stream::Association(self.association)
+        }
+    }
+
+    async fn wait_for_change(&self) {
+        self.watch.wait_until_due().await;
+    }
+
+    async fn take(&mut self, is_full: bool, header: &mut Header) -> Result<Edits, Failure> {
+        let (context, association) = (self.context, self.association);
+        let WatchedRows {
+            view,
+            sequence,
+            changed,
+        } = context.client.take_changes(association, &self.watch).await?;
+        let registry = context.registrar.current();
+        header.created_at = registry
+            .association_state(association)
+            .and_then(|state| state.association().created_at);
+        header.history = DataHistory::of(view.as_ref(), association, context.logs)?;
+        header.sequence = sequence;
+        if is_full {
+            let all = move || {
+                let ranges = state_ranges(association).chain(entry_ranges(view.as_ref(), association)?);
+                Ok(read(view, ranges, iter::empty()))
+            };
+            return uring::spawn_blocking(all).await?;
+        }
+        let cleared = changed.prefixes.iter().cloned().map(Edit::Clear).collect();
+        let rows = read(
+            view,
+            changed.prefixes.into_iter().map(with_prefix),
+            changed.keys.into_iter(),
+        );
+        Ok(Box::new(iter::once(Ok(cleared)).chain(rows)))
+    }
+}
+
+/// Returns the rows of some ranges, and then the state of some keys.
+fn read(
+    view: Box<dyn View + Send>,
+    ranges: impl Iterator<Item = KeyRange> + Send + 'static,
+    mut keys: impl Iterator<Item = Vec<u8>> + Send + 'static,
+) -> Edits {
+    let mut ranges = ranges.peekable();
+    let mut next = move || -> Result<_, StoreError> {
+        if let Some(range) = ranges.peek_mut() {
+            let rows = take_rows(view.as_ref(), range)?;
+            ranges.next_if(|(from, to)| from == to);
+            return Ok(Some(
+                rows.into_iter()
+                    .map(|(key, value)| Edit::Put(key, value))
+                    .collect(),
+            ));
+        }
+        let (Some(key), mut found) = (keys.next(), None) else {
+            return Ok(None);
+        };
+        view.get(&key, &mut |value| found = Some(value.to_vec()))?;
+        Ok(Some(vec![match found {
+            Some(value) => Edit::Put(key, value),
+            None => Edit::Delete(key),
+        }]))
+    };
+    Box::new(iter::from_fn(move || next().transpose()))
+}

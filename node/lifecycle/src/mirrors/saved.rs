@@ -1,0 +1,173 @@
+//! State of a mirror in a backup: which objects it had written, and the rows with which it continues.
+
+use filegrid_base::error::Error;
+use filegrid_common::registry::Resource;
+use filegrid_jobs::JobKey;
+use filegrid_jobs::rows::encode;
+use filegrid_store::kv::KvBatch;
+use filegrid_tree::{RemoteContent, TreePath, View};
+
+use super::bucket::held_prefix;
+use super::progress::Progress;
+use super::rows::{
+    HELD, MARKER, OBJECT, ObjectRow, UNANSWERED, conflict_row, damaged_object, object_row, progress_row,
+    read_object, read_paths, read_progress, row_key,
+};
+use super::settings::MirroredFiles;
+use crate::object_key::object_key;
+
+/// Objects that are read at a time.
+const PAGE_COUNT: usize = 1000;
+
+/// Mirror as a round has it.
+pub(crate) struct SavedMirror {
+    /// Its files by the settings with which the objects were written.
+    pub files: MirroredFiles,
+    key: JobKey,
+    /// Counts the objects that are kept.
+    progress: Progress,
+}
+
+/// Object that a mirror had written or adopted, and that was in no conflict.
+pub(crate) struct SavedObject {
+    /// Path of its file in the association's tree.
+    pub path: String,
+    /// Its location, with its entity tag.
+    pub remote: RemoteContent,
+    row: ObjectRow,
+}
+
+impl SavedObject {
+    /// Returns the version and the size of the file that it contains.
+    pub(crate) fn content(&self) -> (u64, u64) {
+        (self.row.version, self.row.size)
+    }
+}
+
+impl SavedMirror {
+    pub(crate) fn read(view: &dyn View, mirror: &Resource) -> Result<Self, Error> {
+        let key = JobKey::of(mirror);
+        let saved = read_progress(view, key)?.unwrap_or_default();
+        let mut files = match &saved.settings {
+            Some(settings) => MirroredFiles::with_settings(
+                key.association,
+                key.id,
+                &TreePath::from_walk(&saved.root),
+                settings,
+            )?,
+            None => MirroredFiles::new(mirror)?,
+        };
+        files.is_bucket |= saved.bucket.is_active;
+        // Unfinished work is left out: it may concern lost files. The first comparison finds the rest.
+        let progress = Progress {
+            settings: saved.settings,
+            root: saved.root,
+            target: saved.target,
+            listing: saved.listing,
+            safety_stop: saved.safety_stop,
+            bucket: saved.bucket,
+            ..Progress::default()
+        };
+        Ok(Self { files, key, progress })
+    }
+
+    /// Returns the beginning of the keys of its held objects.
+    pub(crate) fn held_prefix(&self) -> String {
+        held_prefix(&self.files)
+    }
+
+    /// Returns the location by which a file refers to one of its objects.
+    pub(crate) fn reference(&self, object: RemoteContent) -> RemoteContent {
+        RemoteContent {
+            etag: object.etag.filter(|_| self.files.is_bucket),
+            ..object
+        }
+    }
+
+    /// Returns the object of a path in the association's tree.
+    pub(crate) fn object(&self, view: &dyn View, path: &str) -> Result<Option<SavedObject>, Error> {
+        let Some(below) = self.files.below(path) else {
+            return Ok(None);
+        };
+        read_object(view, self.key, below)?.map_or(Ok(None), |row| self.describe(view, below, row))
+    }
+
+    fn describe(&self, view: &dyn View, below: &str, row: ObjectRow) -> Result<Option<SavedObject>, Error> {
+        let is_conflict = view.get(&conflict_row(self.key, below), &mut |_| {})?;
+        Ok(object_key(&self.files.prefix, below)
+            .ok()
+            .filter(|_| !is_conflict)
+            .map(|key| SavedObject {
+                path: self.files.full_path(below),
+                remote: RemoteContent {
+                    target: self.files.target.into_bytes(),
+                    key,
+                    etag: Some(row.etag.clone()),
+                },
+                row,
+            }))
+    }
+
+    /// Returns the objects after a position, and moves that behind them; `None` at the end.
+    pub(crate) fn next_objects(
+        &self,
+        view: &dyn View,
+        after: &mut String,
+    ) -> Result<Option<Vec<SavedObject>>, Error> {
+        let decode = |value: &[u8]| ObjectRow::decode(value).ok_or_else(damaged_object);
+        let rows = read_paths(view, (self.key, OBJECT), Some(after), PAGE_COUNT, decode)?;
+        let Some((last, _)) = rows.last() else {
+            return Ok(None);
+        };
+        after.clone_from(last);
+        let objects = rows
+            .into_iter()
+            .map(|(below, row)| self.describe(view, &below, row));
+        objects
+            .filter_map(Result::transpose)
+            .collect::<Result<_, _>>()
+            .map(Some)
+    }
+
+    /// Lets the restored mirror know an object, which it may then replace or delete.
+    pub(crate) fn keep(&mut self, object: &SavedObject, batch: &mut KvBatch) {
+        self.progress.objects += 1;
+        self.progress.bytes = self.progress.bytes.saturating_add(object.row.size);
+        batch.put(
+            object_row(self.key, self.files.below(&object.path).unwrap_or_default()),
+            object.row.encode(),
+        );
+    }
+
+    /// Lets it know a held object that is newer than the round.
+    pub(crate) fn keep_held(&self, key: &str, batch: &mut KvBatch) {
+        batch.put(row_key(self.key, HELD, key), Vec::new());
+    }
+
+    /// Adds its other rows. It continues after an event, and takes no object of a lost file for its own work.
+    pub(crate) fn finish(
+        self,
+        view: &dyn View,
+        cursor: u64,
+        is_lost: impl Fn(&str) -> bool,
+        batch: &mut KvBatch,
+    ) -> Result<(), Error> {
+        for letter in [MARKER, HELD, UNANSWERED] {
+            for (path, value) in read_paths(view, (self.key, letter), None, usize::MAX, |value| {
+                Ok(value.to_vec())
+            })? {
+                if letter != UNANSWERED || !is_lost(&self.files.full_path(&path)) {
+                    batch.put(row_key(self.key, letter, &path), value);
+                }
+            }
+        }
+        batch.put(
+            progress_row(self.key),
+            encode(&Progress {
+                cursor,
+                ..self.progress
+            })?,
+        );
+        Ok(())
+    }
+}

@@ -1,0 +1,102 @@
+//! Removes the old paths of files that were moved in a lost period.
+//!
+//! No two files have the same version. So if the search finds a known version at a later path, the file has left its
+//! known path. Otherwise it would return twice, or be listed as lost although it is back.
+
+use filegrid_meta::node_api::TreeRowsRequest;
+use filegrid_store::StoreError;
+use filegrid_tree::{Command, FileRow, Protocol, RecoveredFile, RemoveKind, Row, TreePath, lookup};
+
+use super::RecoveryError;
+use super::found_object::file_with;
+use super::lost_files::TreeRecovery;
+
+/// Moves that one search follows: some 40 MB. Further files keep their old paths too.
+const MOVED_MAX_COUNT: usize = 100_000;
+
+impl TreeRecovery<'_> {
+    /// Notes a file that came to its path in the lost period.
+    pub(super) fn note_later(&self, file: &RecoveredFile) {
+        let mut moved = self.moved.borrow_mut();
+        if let Some(version) = file.version.filter(|version| !self.history.is_in_gap(*version))
+            && moved.len() < MOVED_MAX_COUNT
+        {
+            moved.entry(version).or_default().push(file.clone());
+        }
+    }
+
+    /// Finds the old paths in the tree of the metadata cluster, which also has the lost files.
+    pub(super) async fn remove_old_paths(&self) -> Result<(), RecoveryError> {
+        let (moved, association, mut after) = (self.moved.take(), self.association, None);
+        let mut has_more = !moved.is_empty();
+        while has_more {
+            let request = TreeRowsRequest {
+                association,
+                after,
+                only_directories: false,
+            };
+            let page = self.context.cluster.tree_rows(request).await?;
+            let mut removals = Vec::new();
+            for (path, row) in &page.rows {
+                // Of several later paths, nothing tells which is the last.
+                if let Row::File(row) = Row::decode(row).map_err(StoreError::from)?
+                    && let Some(later @ [first, ..]) = moved.get(&row.version).map(Vec::as_slice)
+                    && later.iter().all(|file| file.path.as_str() != path)
+                {
+                    removals.push(self.remove_old_path(TreePath::from_walk(path), row, first));
+                }
+            }
+            futures::future::try_join_all(removals).await?;
+            after = page.rows.last().map(|(last, _)| last.clone());
+            has_more = page.more && after.is_some();
+        }
+        Ok(())
+    }
+
+    async fn remove_old_path(
+        &self,
+        path: TreePath,
+        row: FileRow,
+        later: &RecoveredFile,
+    ) -> Result<(), RecoveryError> {
+        let (client, association) = (&self.context.client, self.association);
+        let present = lookup(client.view().as_ref(), association, &later.path).map_err(StoreError::from)?;
+        let identity = |row: &FileRow| (row.version, row.size, row.crc32);
+        // A user can store an object with any version at its own target. Only a mirror of both paths has seen a move.
+        let is_witness = self
+            .sources
+            .iter()
+            .filter_map(|source| source.mirror.as_ref())
+            .any(|mirror| {
+                let key = mirror.key_of(later.path.as_str()).and_then(Result::ok);
+                path.starts_with(&mirror.directory)
+                    && later.remote.as_ref().is_some_and(|at| {
+                        at.target == *mirror.target.as_bytes() && key.as_ref() == Some(&at.key)
+                    })
+            });
+        if !is_witness || !matches!(present, Some(Row::File(present)) if identity(&present) == identity(&row))
+        {
+            return Ok(());
+        }
+        // Only the removal of a present file also ends its entry in the cluster.
+        let files = vec![file_with(path.clone(), &row, later.remote.clone())];
+        let commands = vec![
+            Command::Recover {
+                files,
+                directories: Vec::new(),
+            },
+            Command::Remove {
+                path,
+                what: RemoveKind::FileVersion(row.version),
+            },
+        ];
+        for command in commands {
+            match client.commit(association, Protocol::Api.into(), command).await {
+                // Another file has taken the path.
+                Ok(_) | Err(StoreError::Tree(_)) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(())
+    }
+}

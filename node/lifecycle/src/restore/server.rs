@@ -1,0 +1,269 @@
+//! Builds one server from the rounds of a server or a cluster.
+
+use std::collections::HashSet;
+use std::path::Path;
+use std::sync::Arc;
+
+use filegrid_auth::{RegistryCache, SecretBox};
+use filegrid_base::clock;
+use filegrid_common::registry::{Association, Home, Registry, Row, RowChange};
+use filegrid_meta::backup::{SingleServer, create_member};
+use filegrid_meta::cluster_state::Producer;
+use filegrid_store::Consumer;
+use filegrid_store::kv::{FjallStore, KvStore as _};
+use filegrid_store::saved_rows::state_ranges;
+use filegrid_targets::Targets;
+use filegrid_tree::{AssociationId, keys};
+
+use super::listings::{Listings, in_time};
+use super::locator::Locator;
+use super::rounds::{RoundReader, SavedRegistry};
+use super::tree::{NewRows, TreeBuilder};
+use super::{RestoredAssociation, RestoredData};
+use crate::backups::Failure;
+use crate::backups::cluster_backup::Manifest;
+use crate::backups::round::{Header, Stream};
+use crate::backups::series::list_rounds;
+use crate::history::DataHistory;
+use crate::recovery::{LostTree, row_of, unsearched_since};
+
+/// Time after its creation in which an association gets its first round.
+const FIRST_ROUND_MS: i64 = 60_000;
+
+struct ServerBuilder<'a, 'o> {
+    reader: &'a mut RoundReader<'o>,
+    registry: &'a Registry,
+    /// Header of the registry, with the highest numbers of all rounds.
+    header: Header,
+    /// Rows as the rounds have them.
+    saved: FjallStore,
+    rows: NewRows,
+    listings: Listings<'o>,
+    /// Time of the restore in Unix microseconds.
+    now_us: u64,
+}
+
+/// Writes the tree and the member to `data`. Returns the report, and what the caller has still to write.
+pub(super) async fn build(
+    reader: &mut RoundReader<'_>,
+    SavedRegistry {
+        header,
+        registry,
+        files,
+    }: SavedRegistry,
+    secrets: &Arc<SecretBox>,
+    data: &Path,
+) -> Result<(RestoredData, Manifest), Failure> {
+    let (options, scratch, node) = (reader.options, data.join("rounds"), header.node);
+    let (keeper, registry) = (
+        registry.keeper_of_operators().unwrap_or(node),
+        for_one_server(&registry, node),
+    );
+    std::fs::create_dir(&scratch)?;
+    let cache = RegistryCache::open(&scratch, || Ok(registry.clone()))?;
+    let targets = (options.open_targets)(&cache, secrets)?;
+    let source = registry.resource(AssociationId::NIL, header.target);
+    let source = (
+        header.target,
+        source.is_some_and(|target| target.reserved_for().is_none()),
+    );
+    let mut warnings = Vec::from_iter(
+        check_source(&targets, &registry, &header)
+            .await
+            .err()
+            .map(|error| {
+                format!(
+                    "The server cannot read this bucket with the settings of its target {}: {error}",
+                    header.target
+                )
+            }),
+    );
+    let mut builder = ServerBuilder {
+        reader,
+        registry: &registry,
+        header,
+        saved: FjallStore::open(&scratch.join("tree"))?,
+        rows: NewRows::create(data)?,
+        listings: Listings::new(options, targets, source),
+        now_us: clock::now_us(),
+    };
+    let mut associations = Vec::new();
+    for association in registry
+        .associations()
+        .map(|state| state.association())
+        .filter(|one| !one.retired)
+    {
+        associations.push(builder.restore_association(association).await?);
+        // The bin would lose its files for good.
+        if let Some(error) = builder.listings.failures.get(&source.0) {
+            return Err(error.clone().into());
+        }
+    }
+    builder
+        .reader
+        .read_rows(Stream::Operators(keeper), &builder.saved)
+        .await?;
+    builder.copy_state(AssociationId::NIL)?;
+    let ServerBuilder {
+        header,
+        saved,
+        mut rows,
+        listings,
+        now_us,
+        ..
+    } = builder;
+    warnings.extend(
+        listings
+            .failures
+            .iter()
+            .map(|(id, error)| format!("Cannot read the target {id}: {error}")),
+    );
+    drop(saved);
+    std::fs::remove_dir_all(&scratch)?;
+    let logs = header.logs;
+    rows.batch()?
+        .entries
+        .extend((0..logs).map(|log| DataHistory::begin(now_us, None).row(log)));
+    (options.progress)(format_args!("Writing the directory tree"));
+    // Above 0, so that the node skips the sequences that its lost logs may have used.
+    let producer = Producer {
+        applied: header.sequence.max(1),
+        as_of_ms: header.taken_ms,
+        ..Producer::default()
+    };
+    let meta = data.join("meta");
+    rows.finish(|tree| {
+        Ok(create_member(
+            &meta,
+            &SingleServer {
+                registry: &registry,
+                tree,
+                node,
+                logs,
+                producer,
+            },
+        )?)
+    })?;
+    let restored = RestoredData {
+        node,
+        taken_ms: header.taken_ms,
+        skipped: Vec::new(),
+        associations: Some(associations),
+        warnings,
+    };
+    Ok((
+        restored,
+        Manifest {
+            node,
+            logs,
+            start_number: header.start_number,
+            files,
+        },
+    ))
+}
+
+/// Checks that the address and the credentials in the registry still lead to the rounds.
+async fn check_source(targets: &Targets, registry: &Registry, header: &Header) -> Result<(), Failure> {
+    let target = registry
+        .resources()
+        .find(|target| target.id == header.target)
+        .ok_or("it does not exist")?;
+    let target = targets.open_to_read(target.association, target.id)?;
+    let rounds = in_time(list_rounds(&target, Some(Stream::Registry(header.node)))).await??;
+    Ok(rounds.first().map(drop).ok_or("they lead to another place")?)
+}
+
+/// Returns a registry without the machines of its cluster, in which one node has all associations.
+fn for_one_server(saved: &Registry, node: u64) -> Registry {
+    let mut registry = Registry::default();
+    for mut row in saved.rows() {
+        match &mut row {
+            Row::Node(_)
+            | Row::NodeKeys { .. }
+            | Row::TakenOver(_)
+            | Row::Compare { .. }
+            | Row::Group(_)
+            | Row::Replication(_) => continue,
+            Row::Association(association) => {
+                let generation = association.home.map_or(0, |home| home.generation) + 1;
+                (association.home, association.moving) = (Some(Home { node, generation }), None);
+            }
+            _ => {}
+        }
+        registry.put(RowChange::Put(row));
+    }
+    registry.put(RowChange::Put(Row::TakenOver(node)));
+    registry
+}
+
+impl ServerBuilder<'_, '_> {
+    async fn restore_association(
+        &mut self,
+        association: &Association,
+    ) -> Result<RestoredAssociation, Failure> {
+        let (key, skipped_count) = (association.key, self.reader.skipped.len());
+        let header = self
+            .reader
+            .read_rows(Stream::Association(key), &self.saved)
+            .await?;
+        let header = header.filter(|header| header.created_at == association.created_at);
+        let is_new = association
+            .created_at
+            .is_some_and(|at| self.header.taken_ms - at < FIRST_ROUND_MS);
+        let mut report = RestoredAssociation {
+            key,
+            name: association.name.clone(),
+            taken_ms: header.as_ref().map(|header| header.taken_ms),
+            lacks_rounds: header.is_none() && (!is_new || self.reader.skipped.len() > skipped_count),
+            ..RestoredAssociation::default()
+        };
+        let Some(header) = header else {
+            self.note_loss(key, DataHistory::default(), 0, 0)?;
+            return Ok(report);
+        };
+        self.header.sequence = self.header.sequence.max(header.sequence);
+        self.header.start_number = self.header.start_number.max(header.start_number);
+        self.copy_state(key)?;
+        let (saved, mut event) = (self.saved.snapshot(), 0);
+        saved.get(&keys::last_event(key), &mut |bytes| {
+            event = bytes.try_into().map_or(0, u64::from_le_bytes)
+        })?;
+        // The round lacks the files that only an unsearched target had after an earlier loss, whatever their age.
+        let known_until_ms = unsearched_since(saved.as_ref(), Some(key))?.map_or(header.taken_ms, |_| 0);
+        let lost = self.note_loss(key, header.history, event, known_until_ms)?;
+        let builder = TreeBuilder {
+            saved: saved.as_ref(),
+            rows: &mut self.rows,
+            locator: Locator::new(&mut self.listings, saved.as_ref(), self.registry, key).await?,
+            report: &mut report,
+            progress: self.reader.options.progress,
+            lost: HashSet::new(),
+        };
+        builder.build(lost.last_event).await?;
+        Ok(report)
+    }
+
+    /// Takes over the history of an association, and the state of its jobs other than mirrors.
+    fn copy_state(&mut self, association: AssociationId) -> Result<(), Failure> {
+        let saved = self.saved.snapshot();
+        let mut ranges = state_ranges(association).filter(|(from, _)| !Consumer::Mirror.owns(from));
+        ranges.try_for_each(|range| self.rows.copy(saved.as_ref(), range))
+    }
+
+    /// Stores the period after the last round, which the restored node searches at the mirrors and archives.
+    fn note_loss(
+        &mut self,
+        association: AssociationId,
+        mut history: DataHistory,
+        event: u64,
+        known_until_ms: i64,
+    ) -> Result<LostTree, Failure> {
+        let lost = LostTree::new(event, known_until_ms);
+        history.note_loss(known_until_ms.unsigned_abs() * 1000, self.now_us);
+        self.rows.batch()?.entries.extend([
+            row_of(association, Some(&lost)),
+            history.inherited_row(association, self.now_us),
+        ]);
+        Ok(lost)
+    }
+}
