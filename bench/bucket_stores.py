@@ -1,6 +1,7 @@
-"""Object stores for buckets.py: MinIO behind a counting proxy, and a generated listing."""
+"""Object stores for benchmarks: MinIO behind a counting proxy, a generated listing, and a bucket in memory."""
 
 import fcntl
+import itertools
 import os
 import re
 import socket
@@ -10,10 +11,13 @@ import sys
 import threading
 import time
 import urllib.parse
+import zlib
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from http.server import BaseHTTPRequestHandler
 from pathlib import Path
+from typing import NamedTuple
 
 BUCKET = "files"
 ACCESS_KEY, SECRET_KEY = "bench", "a-long-secret"
@@ -159,7 +163,7 @@ class GeneratedListing(CountingServer):
         super().__init__(ListingRequest)
 
     def page(self, prefix: str, first: int) -> str:
-        count = self.objects if prefix.rstrip("/") == self.prefix else 0
+        count = self.objects if f"{self.prefix}/".startswith(prefix) else 0
         end = min(first + PAGE_OBJECTS, count)
         entries = "".join(
             f"<Contents><Key>{self.prefix}/day-{number // 1000:04}/report-{number:07}.pdf</Key><Size>50000</Size>"
@@ -193,3 +197,89 @@ class ListingRequest(BaseHTTPRequestHandler):
             self.wfile.write(body.encode())
 
     do_GET = do_HEAD = do_PUT = do_POST = do_DELETE = respond
+
+
+class Reply(NamedTuple):
+    status: int
+    body: bytes = b""
+    # Each header field ends with a line break.
+    fields: str = ""
+
+
+class MemoryStore(CountingServer):
+    """A bucket that costs little CPU: it ignores checksums and conditions, and its keys must need no escaping."""
+
+    def __init__(self) -> None:
+        self.objects: dict[str, Reply] = {}
+        self.parts: dict[str, dict[int, bytes]] = {}
+        self.received_bytes: Counter[str] = Counter()
+        super().__init__(MemoryConnection)
+
+    def received_below(self, prefix: str) -> int:
+        with self.lock:
+            return sum(count for key, count in self.received_bytes.items() if key.startswith(prefix))
+
+    def respond(self, method: str, key: str, query: dict[str, str], head: str, body: bytes) -> Reply:
+        self.received_bytes[key] += len(body)
+        if "list-type" in query:
+            return Reply(200, self.listing(query).encode())
+        if method == "DELETE":
+            (self.parts if "uploadId" in query else self.objects).pop(key, None)
+            return Reply(204)
+        if method in ("GET", "HEAD"):
+            found = self.objects.get(key, Reply(404, b"<Error><Code>NoSuchKey</Code></Error>"))
+            if found.status == 200 and (wanted := re.search(r"\nrange: bytes=(\d+)-(\d*)", head)):
+                first, size = int(wanted[1]), len(found.body)
+                last = min(int(wanted[2] or size), size - 1)
+                fields = f"{found.fields}Content-Range: bytes {first}-{last}/{size}\r\n"
+                return Reply(206, found.body[first : last + 1], fields)
+            return found
+        if "x-amz-copy-source" in head:
+            return Reply(501, b"<Error><Code>NotImplemented</Code></Error>")
+        if "uploads" in query:
+            self.parts[key] = {}
+            return Reply(200, b"<InitiateMultipartUploadResult><UploadId>1</UploadId></InitiateMultipartUploadResult>")
+        if method == "POST":
+            body = b"".join(part for _, part in sorted(self.parts.pop(key).items()))
+        etag = f'"{zlib.crc32(body):08x}-1"'
+        fields = f"ETag: {etag}\r\nLast-Modified: {time.strftime('%a, %d %b %Y %T GMT', time.gmtime())}\r\n"
+        if "partNumber" in query:
+            self.parts[key][int(query["partNumber"])] = body
+        else:
+            self.objects[key] = Reply(200, body, fields + "".join(re.findall(r"(?m)^x-amz-meta-.*\n", head)))
+        result = f"<CompleteMultipartUploadResult><ETag>{etag}</ETag></CompleteMultipartUploadResult>"
+        return Reply(200, result.encode() if method == "POST" else b"", fields)
+
+    def listing(self, query: dict[str, str]) -> str:
+        """Returns all entries in one page, with the present time."""
+        prefix, after = query.get("prefix", ""), query.get("start-after", "")
+        entries: dict[str, str] = {}
+        for key in sorted(key for key in self.objects if key.startswith(prefix) and key > after):
+            name, slash, _ = key.removeprefix(prefix).partition("/")
+            if slash and "delimiter" in query:
+                entries[f"{name}/"] = f"<CommonPrefixes><Prefix>{prefix}{name}/</Prefix></CommonPrefixes>"
+            else:
+                _, body, fields = self.objects[key]
+                entries[key] = (
+                    f"<Contents><Key>{key}</Key><Size>{len(body)}</Size><ETag>{fields.split()[1]}</ETag>"
+                    f"<LastModified>{time.strftime('%FT%TZ', time.gmtime())}</LastModified></Contents>"
+                )
+        return f"<ListBucketResult><IsTruncated>false</IsTruncated>{''.join(entries.values())}</ListBucketResult>"
+
+
+class MemoryConnection(socketserver.StreamRequestHandler):
+    server: MemoryStore
+    disable_nagle_algorithm = True
+
+    def handle(self) -> None:
+        while head := b"".join(itertools.takewhile(lambda line: line != b"\r\n", self.rfile)).decode():
+            method, target, _ = head.split(" ", 2)
+            path, _, query = target.partition("?")
+            key = urllib.parse.unquote(path).removeprefix(f"/{BUCKET}/")
+            parameters = dict(urllib.parse.parse_qsl(query, keep_blank_values=True))
+            length = re.search(r"\ncontent-length: (\d+)", head)
+            received = self.rfile.read(int(length[1])) if length else b""
+            with self.server.lock:
+                status, body, fields = self.server.respond(method, key, parameters, head, received)
+            reply = f"HTTP/1.1 {status} \r\nContent-Length: {len(body)}\r\n{fields}\r\n".encode()
+            self.wfile.write(reply if method == "HEAD" else reply + body)

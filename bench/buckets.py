@@ -63,22 +63,32 @@ def spread(samples: list[float]) -> str:
     return median if low == high else f"{median} ({low}–{high})"
 
 
+def target_at(port: int) -> dict[str, object]:
+    address = {"name": f"store {port}", "kind": "s3", "endpoint": f"http://127.0.0.1:{port}", "bucket": BUCKET}
+    return {**address, "accessKeyId": ACCESS_KEY, "secretAccessKey": SECRET_KEY}
+
+
+def cpu_s_of(task: Path) -> float:
+    """Returns the CPU time of a process or thread, given by its directory in `/proc`."""
+    fields = (task / "stat").read_text().rpartition(")")[2].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
 class BucketNode(Node):
     """A node that stores the directory `STORED` in a bucket."""
 
     def attach(self, port: int, checksum: str | None = None) -> Any:
         """Creates the mirror, and returns its status after the first listing."""
-        target = {"name": "store", "kind": "s3", "endpoint": f"http://127.0.0.1:{port}", "bucket": BUCKET}
-        target |= {"accessKeyId": ACCESS_KEY, "secretAccessKey": SECRET_KEY, "association": self.keys["AssociationKey"]}
+        target = target_at(port) | {"association": self.keys["AssociationKey"]}
         mirror = {"mode": "bucket", "path": f"/{STORED}", "prefix": STORED}
         mirror["target"] = self.admin("POST", "/admin/targets", target | {"checksum": checksum})["id"]
         self.api("POST", "/api/mkdir", {"Params": f"/{STORED}"})
         account = {"username": STORED, "password": PASSWORD, "accessRights": "RW", "chroot": f"/{STORED}"}
         self.admin("POST", f"/admin/associations/{self.keys['AssociationKey']}/accounts", account)
         self.mirror = f"/mirrors/{self.api('POST', '/mirrors', mirror)['id']}"
-        return self.wait_until_current()
+        return self.wait_until_current(0)
 
-    def wait_until_current(self, refreshed_after_ms: int = 0) -> Any:
+    def wait_until_current(self, refreshed_after_ms: int = -1) -> Any:
         # A login for each poll would count as CPU time of the mirror.
         form = urllib.parse.urlencode({name: value for name, value in self.keys.items() if name.endswith("Key")})
         token = self.send("http", "POST", "/apiaccess/auth", "", form.encode())["token"]
@@ -93,8 +103,7 @@ class BucketNode(Node):
             time.sleep(0.05)
 
     def cpu_s(self) -> float:
-        fields = Path(f"/proc/{self.process.pid}/stat").read_text().rpartition(")")[2].split()
-        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+        return cpu_s_of(Path(f"/proc/{self.process.pid}"))
 
     def take_peak_mib(self) -> int:
         """Returns the highest resident memory since the last call."""
@@ -105,28 +114,20 @@ class BucketNode(Node):
 
 
 @dataclass
-class Site:
-    """Programs, directories and the store of one part. rclone reaches the store as `direct:` and as `delayed:`."""
+class Workplace:
+    """Programs and the directory of one part."""
 
     program: Path
     loadtest: Path
     rounds: int
     divisor: int
     disk: Path
-    memory: Path
-    proxy: Proxy
-    checksum: str | None
 
     def scaled(self, count: int) -> int:
         return max(1, count // self.divisor)
 
     def variables(self) -> dict[str, str]:
-        variables = {"PATH": os.environ["PATH"], "HOME": str(self.disk), "RCLONE_CONFIG": os.devnull}
-        for remote, port in (("DIRECT", self.proxy.store_port), ("DELAYED", self.proxy.port)):
-            settings = {"TYPE": "s3", "PROVIDER": "Minio", "ENDPOINT": f"http://127.0.0.1:{port}"}
-            settings |= {"ACCESS_KEY_ID": ACCESS_KEY, "SECRET_ACCESS_KEY": SECRET_KEY}
-            variables |= {f"RCLONE_CONFIG_{remote}_{name}": value for name, value in settings.items()}
-        return variables | {"RCLONE_CONFIG_DELAYED_NO_CHECK_BUCKET": "true", "AWS_EC2_METADATA_DISABLED": "true"}
+        return {"PATH": os.environ["PATH"], "HOME": str(self.disk)}
 
     def run(self, *command: object, may_fail: bool = False, **variables: str) -> subprocess.CompletedProcess[str]:
         words, variables = [str(word) for word in command], self.variables() | variables
@@ -145,6 +146,31 @@ class Site:
             finally:
                 node.kill()
 
+    def upload(self, port: int, user: str, count: int, size: int) -> float:
+        """Uploads new files by SFTP, and returns the seconds from the first request to the last reply."""
+        report = self.disk / "report.json"
+        options = f"--target sftp://127.0.0.1:{port} --insecure --user {user} --profile upload --size {size} --keep"
+        options += f" --requests {count} --files {count * CONNECTIONS} --connections {CONNECTIONS} --grace 120s"
+        self.run(self.loadtest, "sftp", *options.split(), "--json", report, LOADTEST_PASSWORD=PASSWORD)
+        return float(json.loads(report.read_text())["figures"]["elapsed_s"])
+
+
+@dataclass
+class Site(Workplace):
+    """A workplace with a store, which rclone reaches as `direct:` and as `delayed:`."""
+
+    memory: Path
+    proxy: Proxy
+    checksum: str | None
+
+    def variables(self) -> dict[str, str]:
+        variables = super().variables() | {"RCLONE_CONFIG": os.devnull}
+        for remote, port in (("DIRECT", self.proxy.store_port), ("DELAYED", self.proxy.port)):
+            settings = {"TYPE": "s3", "PROVIDER": "Minio", "ENDPOINT": f"http://127.0.0.1:{port}"}
+            settings |= {"ACCESS_KEY_ID": ACCESS_KEY, "SECRET_ACCESS_KEY": SECRET_KEY}
+            variables |= {f"RCLONE_CONFIG_{remote}_{name}": value for name, value in settings.items()}
+        return variables | {"RCLONE_CONFIG_DELAYED_NO_CHECK_BUCKET": "true", "AWS_EC2_METADATA_DISABLED": "true"}
+
     @contextmanager
     def gateway(self, prefix: str, cache_mode: str) -> Iterator[int]:
         """Runs `rclone serve sftp` with an empty cache, and yields its port."""
@@ -153,14 +179,6 @@ class Site:
             command += ["--vfs-cache-mode", cache_mode, "--cache-dir", cache, "--addr"]
             with listening(command, self.variables(), self.disk / "rclone.log") as port:
                 yield port
-
-    def upload(self, port: int, user: str, count: int, size: int) -> float:
-        """Uploads new files by SFTP, and returns the seconds from the first request to the last reply."""
-        report = self.disk / "report.json"
-        options = f"--target sftp://127.0.0.1:{port} --insecure --user {user} --profile upload --size {size} --keep"
-        options += f" --requests {count} --files {count * CONNECTIONS} --connections {CONNECTIONS} --grace 120s"
-        self.run(self.loadtest, "sftp", *options.split(), "--json", report, LOADTEST_PASSWORD=PASSWORD)
-        return float(json.loads(report.read_text())["figures"]["elapsed_s"])
 
     def download(self, port: int, path: str, to: Path) -> None:
         askpass = self.disk / "askpass"

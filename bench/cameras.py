@@ -83,6 +83,7 @@ class Node:
         ports = self.data / "ports.json"
         ports.unlink(missing_ok=True)
         settings = {"SHARDS": "2", "LOG_SEGMENT_MIB": "8", "LOW_WATER_MIB": str(LOW_WATER_MIB)}
+        settings["TARGET_NETWORKS"] = "127.0.0.1"
         environment = {name: value for name, value in os.environ.items() if not name.startswith("FILEGRID")}
         environment |= {f"FILEGRID_{name}": value for name, value in settings.items()}
         with self.log.open("ab") as log:

@@ -1,0 +1,198 @@
+#!/usr/bin/env python3
+"""Measures the backups in a bucket, their cost for uploads, and a restore.
+
+Fails if a backup does not become current, or if the restored node lacks files.
+"""
+
+import argparse
+import os
+import re
+import shutil
+import subprocess
+import tempfile
+import time
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+from bucket_stores import BUCKET, GeneratedListing, MemoryStore
+from buckets import STORED, TIMEOUT_S, USER, BucketNode, Table, Workplace, cpu_s_of, target_at
+
+ROUNDS_PREFIX, BACKUPS_PREFIX = ".filegrid/state/", ".filegrid/backups/"
+CHANGES = 100
+UPLOADS, UPLOAD_BYTES = 10_000, 4096
+TINY_DIVISOR = 200
+# Part of a core below which a node counts as idle.
+IDLE_LOAD = 0.1
+ALONE, WITH_ROUNDS, PROTECTED = CONTENDERS = ("mirror alone", "mirror with rounds", "protection alone")
+
+
+def thread_cpu_s(node: BucketNode) -> dict[str, float]:
+    """Returns the CPU time since the start by the names of threads, without their numbers."""
+    times: dict[str, float] = defaultdict(float)
+    for task in Path(f"/proc/{node.process.pid}/task").iterdir():
+        with suppress(FileNotFoundError, ProcessLookupError):
+            times[re.sub(r"[-\d\s]+$", "", (task / "comm").read_text())] += cpu_s_of(task)
+    total = node.cpu_s()
+    return times | {"ended threads": max(0.0, total - sum(times.values())), "all": total}
+
+
+def wait_until_idle(node: BucketNode) -> None:
+    for _ in range(TIMEOUT_S):
+        before = node.cpu_s()
+        time.sleep(1)
+        if node.cpu_s() - before < IDLE_LOAD:
+            return
+    raise RuntimeError("the node does not become idle")
+
+
+def wait_until_saved(node: BucketNode) -> None:
+    deadline = time.monotonic() + TIMEOUT_S
+    while not ((status := node.admin("GET", "/admin/backups"))["isCurrent"] and status["lastBackupAt"]):
+        if any(target["error"] for target in status["targets"]) or time.monotonic() > deadline:
+            raise RuntimeError(f"the backup does not become current: {status}")
+        time.sleep(0.25)
+
+
+def add_tenant(node: BucketNode) -> None:
+    """Keeps backups away from the first tenant's targets, which receive them only while it is alone."""
+    node.admin("POST", "/admin/associations", {"name": "second"})
+
+
+def protect(node: BucketNode, store: MemoryStore) -> None:
+    node.admin("POST", "/admin/targets", target_at(store.port) | {"protects": True})
+
+
+@contextmanager
+def measured_round(table: Table, row: str, node: BucketNode, store: MemoryStore) -> Iterator[None]:
+    """Measures an action together with the backup that it causes."""
+    node.take_peak_mib()
+    cpu_s, prefixes = node.cpu_s(), {"bytes of rounds": ROUNDS_PREFIX, "bytes of .backup files": BACKUPS_PREFIX}
+    before = {name: store.received_below(prefix) for name, prefix in prefixes.items()}
+    yield
+    wait_until_idle(node)
+    wait_until_saved(node)
+    wait_until_idle(node)
+    sent = {name: store.received_below(prefix) - before[name] for name, prefix in prefixes.items()}
+    table.add(row, {**sent, "CPU, s": node.cpu_s() - cpu_s, "peak MiB": node.take_peak_mib()})
+
+
+def lose_and_restore(place: Workplace, node: BucketNode, store: MemoryStore) -> dict[str, float]:
+    node.kill()
+    key, log = shutil.copy(node.data / "secrets.key", place.disk), place.disk / "restore.log"
+    shutil.rmtree(node.data)
+    command = [str(place.program), "restore", f"--data={node.data}", f"--secrets-key={key}", f"--from=s3://{BUCKET}"]
+    command += [f"--set={name}={value}" for name, value in target_at(store.port).items()]
+    begun, peak_kib = time.monotonic(), 0
+    with log.open("wb") as output:
+        process = subprocess.Popen(command, env=place.variables(), stdout=output, stderr=output)
+    # The peak that `wait4` reports would include this script with its store.
+    while process.poll() is None:
+        if found := re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{process.pid}/status").read_text()):
+            peak_kib = int(found[1])
+        time.sleep(0.05)
+    if process.returncode:
+        raise RuntimeError(f"cannot restore: {log.read_text()[-2000:]}")
+    restored = time.monotonic()
+    node.start()
+    node.ftp().close()
+    times = {"command, s": restored - begun, "until the first login, s": time.monotonic() - begun}
+    return times | {"command, peak MiB": peak_kib >> 10, "node, peak MiB": node.take_peak_mib()}
+
+
+def show_threads(before: dict[str, float], columns: dict[str, dict[str, float]]) -> None:
+    table, last = Table("CPU of the adoption, s"), list(columns.values())[-1]
+    for name in sorted((name for name in last if last[name] > last["all"] / 500), key=lambda name: -last[name]):
+        table.add(name, {column: times.get(name, 0.0) - before.get(name, 0.0) for column, times in columns.items()})
+    table.show()
+
+
+def restore(place: Workplace) -> None:
+    for count in (place.scaled(100_000), place.scaled(1_000_000)):
+        with GeneratedListing(STORED, count) as listing, MemoryStore() as store, place.node() as node:
+            add_tenant(node)
+            before = thread_cpu_s(node)
+            node.attach(listing.port)
+            threads = {f"{count:,} objects, until current": thread_cpu_s(node)}
+            wait_until_idle(node)
+            show_threads(before, threads | {"until idle": thread_cpu_s(node)})
+
+            table = Table(f"{count:,} files")
+            with measured_round(table, "full round", node, store):
+                protect(node, store)
+            with measured_round(table, f"{CHANGES} uploads and their round", node, store):
+                place.upload(node.ports["sftp"], USER, CHANGES, UPLOAD_BYTES)
+            table.show()
+
+            table, association = Table("restore"), f"/admin/associations/{node.keys['AssociationKey']}"
+            files = node.admin("GET", association)["usage"]["files"]
+            table.add(f"{count:,} files", lose_and_restore(place, node, store))
+            table.show()
+            if (found := node.admin("GET", association)["usage"]["files"]) != files or files < count:
+                raise RuntimeError(f"the restored node has {found} of {files} files")
+
+
+def upload_once(place: Workplace, contender: str) -> dict[str, float]:
+    count = place.scaled(UPLOADS)
+    with MemoryStore() as store, place.node() as node:
+
+        def wait_until_sent() -> None:
+            if contender != PROTECTED:
+                node.wait_until_current()
+            if contender != ALONE:
+                wait_until_saved(node)
+
+        if contender == ALONE:
+            add_tenant(node)
+        if contender == PROTECTED:
+            protect(node, store)
+        else:
+            target = node.api("POST", "/targets", target_at(store.port))["id"]
+            node.mirror = f"/mirrors/{node.api('POST', '/mirrors', {'target': target})['id']}"
+        wait_until_sent()
+        os.sync()
+        cpu_s = node.cpu_s()
+        seconds = place.upload(node.ports["sftp"], USER, count, UPLOAD_BYTES)
+        wait_until_sent()
+        round_bytes = store.received_below(ROUNDS_PREFIX)
+        if (round_bytes == 0) != (contender == ALONE) or len(store.objects) < count:
+            raise RuntimeError(f"{contender}: {len(store.objects)} objects, and {round_bytes} bytes of rounds")
+        cpu_us = (node.cpu_s() - cpu_s) * 1e6
+        return {"files/s": count / seconds, "CPU µs/file": cpu_us / count, "round bytes/file": round_bytes // count}
+
+
+def uploads(place: Workplace) -> None:
+    table = Table("uploads of 4 KiB")
+    for turn in range(place.rounds):
+        first = turn % len(CONTENDERS)
+        for contender in CONTENDERS[first:] + CONTENDERS[:first]:
+            table.add(contender, upload_once(place, contender))
+    table.show()
+
+
+PARTS: dict[str, Callable[[Workplace], None]] = {"restore": restore, "uploads": uploads}
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("program", type=Path, help="the program filegrid")
+    parser.add_argument("parts", nargs="*", help=f"some of {', '.join(PARTS)}; by default all")
+    parser.add_argument("--loadtest", type=Path, help="the program loadtest; by default beside filegrid")
+    parser.add_argument("--rounds", type=int, default=3, help="turns of each contender in the part uploads")
+    parser.add_argument("--tiny", action="store_true", help="one turn with few files, to check that the parts work")
+    options = parser.parse_intermixed_args()
+    if options.rounds < 1 or not set(options.parts) <= set(PARTS):
+        parser.error(f"--rounds must be at least 1, and the parts are {', '.join(PARTS)}")
+    loadtest = (options.loadtest or options.program.with_name("loadtest")).resolve()
+    for program in (options.program.resolve(), loadtest):
+        if not shutil.which(program):
+            parser.error(f"cannot find the program {program}")
+    rounds, divisor = (1, TINY_DIVISOR) if options.tiny else (options.rounds, 1)
+    for part in options.parts or PARTS:
+        with tempfile.TemporaryDirectory(prefix="filegrid-backups-") as disk:
+            PARTS[part](Workplace(options.program.resolve(), loadtest, rounds, divisor, Path(disk)))
+
+
+if __name__ == "__main__":
+    main()
