@@ -84,6 +84,8 @@ pub(super) struct FoundObject<'a> {
     pub is_equal: bool,
     pub expected: &'a Expectation,
     pub history: &'a DataHistory,
+    /// The history with the gaps before the last search. The search after a restore covers only the last gap.
+    pub full_history: &'a DataHistory,
     /// Start of this node in Unix microseconds.
     ///
     /// Files with a higher version are newer than all that it has found.
@@ -146,7 +148,7 @@ impl FoundObject<'_> {
         if self.history.is_in_gap(version) || expected.conflict == Some(ConflictKind::Newer) {
             return Verdict::Conflict(ConflictKind::Newer);
         }
-        let is_own_leftover = self.writer == Writer::Mirror && self.history.knows(version);
+        let is_own_leftover = self.writer == Writer::Mirror && self.full_history.knows(version);
         match file {
             _ if expected.may_be_sent => Verdict::Own,
             Some(_) => Verdict::Conflict(ConflictKind::Newer),
@@ -225,6 +227,7 @@ mod tests {
             expected,
             history: &history,
             started: STARTED,
+            full_history: &history,
             searched_until: 0,
         };
         found.verdict()

@@ -193,7 +193,8 @@ impl Transfer {
         };
         let (context, files) = (&self.context, &self.files);
         let history = DataHistory::of(context.client.view().as_ref(), files.association, context.logs);
-        let mut history = history.map_err(unavailable)?;
+        let full_history = history.map_err(unavailable)?;
+        let mut history = full_history.clone();
         history.fill_until(self.searched_until);
         let found = FoundObject {
             info: found,
@@ -203,6 +204,7 @@ impl Transfer {
             is_equal,
             expected,
             history: &history,
+            full_history: &full_history,
             started: context.work.started,
             searched_until: self.searched_until,
         };

@@ -75,6 +75,8 @@ impl Installation {
     /// Uploads files for at least this time, and for at most about a second more.
     async fn work(&mut self, node: &Node, seconds: i64) {
         let end_ms = clock::now_ms() + 1000 * seconds;
+        // A step of the clock would let the first look after a start time out.
+        self.skip(0).await;
         while clock::now_ms() < end_ms {
             let path = format!("/m/{}", self.random.below(3));
             self.upload(node, &path).await;

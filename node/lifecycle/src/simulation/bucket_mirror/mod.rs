@@ -85,7 +85,7 @@ fn notices_the_delete_of_a_needed_held_object() {
 #[test]
 #[ignore = "slow"]
 fn notices_a_late_request_that_destroys_the_only_copy() {
-    assert_noticed(67, "content:", breaking(BucketRule::RecordUnanswered));
+    assert_noticed(16, "content:", breaking(BucketRule::RecordUnanswered));
 }
 
 #[test]
@@ -97,7 +97,7 @@ fn notices_a_late_request_that_passes_for_an_outside_change() {
 #[test]
 #[ignore = "slow"]
 fn notices_files_that_stay_in_the_bucket_after_the_mode() {
-    assert_noticed(23, "stranded:", breaking(BucketRule::FetchBack));
+    assert_noticed(58, "stranded:", breaking(BucketRule::FetchBack));
 }
 
 #[test]
