@@ -92,7 +92,10 @@ impl Committer {
                 chunk = Chunk::new(chunk.span.last + 1, chunk.span.peak_ms);
             }
         }
-        rows.push((stream.last_key(), Some(chunk.span.last.to_le_bytes().to_vec())));
+        // Each write of this row causes a round of the backup.
+        if chunk.span.last != last {
+            rows.push((stream.last_key(), Some(chunk.span.last.to_le_bytes().to_vec())));
+        }
         Ok((chunk.span.last, chunk.span.peak_ms))
     }
 }
