@@ -141,7 +141,7 @@ impl AdminClient {
         let info: BackupsInfo = read(&json)?;
         let mut lines = vec![info.verdict().to_owned()];
         for target in &info.targets {
-            let time = target.last_backup_at.map_or("no backup yet".to_owned(), |at| {
+            let time = target.last_backup_at.map_or("no backup since the start".to_owned(), |at| {
                 format!("last backup {}", rfc3339(at))
             });
             lines.push(format!("target {:?} ({}): {time}", target.name, target.id));

@@ -1,6 +1,7 @@
 //! `filegrid restore`: creates `DATA` from the newest backup at a storage target, or checks that it could.
 
 use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -12,17 +13,22 @@ use filegrid_base::clock;
 use filegrid_cluster::metadata::MetadataConfig;
 use filegrid_common::calendar::rfc3339;
 use filegrid_common::target_url::{self, TargetFields};
-use filegrid_common::threads::new_runtime;
+use filegrid_common::threads::{new_runtime, spawn};
 use filegrid_lifecycle::restore::{RestoreOptions, RestoredAssociation, RestoredData};
 use filegrid_outbound::{AllowedNetworks, Connector};
 use filegrid_targets::{OpenTarget, TargetCredentials, TargetKind, TargetSettings, Targets};
+use filegrid_tree::AssociationId;
 use serde_json::Value;
+use signal_hook::consts::{SIGINT, SIGTERM};
+use signal_hook::iterator::Signals;
 
 use crate::config::Config;
 use crate::node::open_targets;
 
 /// Shortest interval between two lines of progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+/// Time within which a running installation saves a change.
+const NEXT_ROUND: Duration = Duration::from_secs(15);
 
 /// Options of `restore`.
 #[derive(Debug, Args)]
@@ -60,12 +66,13 @@ pub fn restore(config: &Config, options: &Restore) -> Result<(), String> {
     }
     if let MetadataConfig::Members { .. } = config.metadata {
         return Err(
-            "cannot restore a node with metadata_members: start it with an empty DATA, it gets everything from them; \
-             to restore a lost cluster, use the configuration of a single server"
+            "cannot restore a node with metadata_members: after the loss of its disk, start it with an empty DATA; \
+             to restore or rehearse the whole cluster as one server, add --config /dev/null"
                 .to_owned(),
         );
     }
     let restored = restore_to(config, options, &config.data)?;
+    print_report(&restored);
     let (node, data) = (restored.node, config.data.display());
     println!(
         "Restored accounts, keys and directory tree of the node {node:016x} in {data}, as of {}.\n\
@@ -77,7 +84,11 @@ pub fn restore(config: &Config, options: &Restore) -> Result<(), String> {
     Ok(())
 }
 
-#[allow(clippy::print_stdout, reason = "the output of the command")]
+#[allow(
+    clippy::print_stdout,
+    clippy::print_stderr,
+    reason = "the output of the command"
+)]
 fn check(config: &Config, options: &Restore) -> Result<(), String> {
     let directory = tempfile::Builder::new()
         .prefix("filegrid-check-")
@@ -85,7 +96,18 @@ fn check(config: &Config, options: &Restore) -> Result<(), String> {
         .tempdir();
     let directory =
         directory.map_err(|error| format!("cannot create a temporary directory: {error}; set TMPDIR"))?;
-    let restored = restore_to(config, options, directory.path())?;
+    remove_on_signal(directory.path().to_owned())
+        .map_err(|error| format!("cannot handle signals: {error}"))?;
+    let mut restored = restore_to(config, options, &directory.path().join("first"))?;
+    let mut overdue = overdue_files(&restored);
+    // A living installation moves and deletes objects before its next round says so.
+    if !overdue.is_empty() {
+        eprintln!("Some objects are missing. Waiting for the next round, which may explain that...");
+        new_runtime()?.block_on(async { tokio::time::sleep(NEXT_ROUND).await });
+        restored = restore_to(config, options, &directory.path().join("second"))?;
+        overdue = &overdue & &overdue_files(&restored);
+    }
+    print_report(&restored);
     println!(
         "A restore would return the accounts and keys as of {}.",
         rfc3339(restored.taken_ms)
@@ -95,32 +117,49 @@ fn check(config: &Config, options: &Restore) -> Result<(), String> {
             "cannot check the files: only a running node can find them from this kind of backup".to_owned(),
         );
     };
-    let is_incomplete =
-        |one: &RestoredAssociation| one.lacks_rounds || one.has_overdue || one.unchecked_files > 0;
-    if !restored.skipped.is_empty() || !restored.warnings.is_empty() || associations.iter().any(is_incomplete)
+    let is_incomplete = |one: &RestoredAssociation| one.lacks_rounds || one.unchecked_files > 0;
+    if !overdue.is_empty()
+        || !restored.skipped.is_empty()
+        || !restored.warnings.is_empty()
+        || associations.iter().any(is_incomplete)
     {
         return Err("cannot prove that a restore would bring everything back: see above".to_owned());
     }
     if associations.iter().any(|one| one.lost_files > 0) {
-        println!("The files without an object are new, and may be on their way to the bucket.");
+        println!("The files without an object have just changed, and may be on their way to the bucket.");
     }
     println!("The check has passed, and has changed nothing.");
     Ok(())
 }
 
-/// Restores to a directory, and prints what is missing.
-#[allow(
-    clippy::print_stdout,
-    clippy::print_stderr,
-    reason = "the output of the command"
-)]
+fn overdue_files(restored: &RestoredData) -> BTreeSet<(AssociationId, u64)> {
+    let associations = restored.associations.iter().flatten();
+    associations
+        .flat_map(|one| one.overdue.iter().map(|version| (one.key, *version)))
+        .collect()
+}
+
+/// Keeps an interrupted check from leaving decrypted accounts behind.
+fn remove_on_signal(directory: PathBuf) -> std::io::Result<()> {
+    let mut signals = Signals::new([SIGINT, SIGTERM])?;
+    let wait = move || {
+        for signal in signals.forever() {
+            // The restore may create a further file meanwhile.
+            let _ = std::fs::remove_dir_all(&directory).or_else(|_| std::fs::remove_dir_all(&directory));
+            let _ = signal_hook::low_level::emulate_default_handler(signal);
+        }
+    };
+    spawn("signals", wait).map(drop)
+}
+
+#[allow(clippy::print_stderr, reason = "the progress of the command")]
 fn restore_to(config: &Config, options: &Restore, data: &Path) -> Result<RestoredData, String> {
     let node = options
         .node
         .as_ref()
         .map(|id| u64::from_str_radix(id, 16).map_err(|_| format!("--node: {id:?} is not the ID of a node")));
     let (node, next_line) = (node.transpose()?, Cell::new(clock::monotonic()));
-    let restored = new_runtime()?.block_on(async {
+    new_runtime()?.block_on(async {
         let options = RestoreOptions {
             target: &Arc::new(open_target(config, options)?),
             secrets_key: &options.secrets_key,
@@ -136,7 +175,11 @@ fn restore_to(config: &Config, options: &Restore, data: &Path) -> Result<Restore
             },
         };
         filegrid_lifecycle::restore::restore(&options).await
-    })?;
+    })
+}
+
+#[allow(clippy::print_stdout, reason = "the output of the command")]
+fn print_report(restored: &RestoredData) {
     let skipped = restored
         .skipped
         .iter()
@@ -148,7 +191,6 @@ fn restore_to(config: &Config, options: &Restore, data: &Path) -> Result<Restore
     {
         println!("{line}");
     }
-    Ok(restored)
 }
 
 fn describe(association: &RestoredAssociation) -> Vec<String> {

@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 
 use filegrid_base::clock;
 use filegrid_common::backoff::Backoff;
-use filegrid_common::registry::{Registry, RegistryPosition};
 use filegrid_store::{RemoteFileScan, StoreError};
 use filegrid_tree::RemoteContent;
 use futures::future::{Fuse, FusedFuture as _, LocalBoxFuture, join_all};
@@ -38,6 +37,8 @@ const INVENTORY_INTERVAL: Duration = Duration::from_secs(86_400);
 const INVENTORY_MIN_BYTES: u64 = 1 << 30;
 /// Time between an inventory and its deletes, in which a restore or rehearsal can read the earlier state.
 const DELETE_DELAY: Duration = Duration::from_secs(600);
+/// Time after which the files of a failing mirror are copied. The operator cannot repair a tenant's target.
+const MIRROR_OUTAGE_MS: i64 = 900_000;
 
 type Upload<'a> = LocalBoxFuture<'a, (LocalFile, Result<(), TransferError>)>;
 
@@ -47,10 +48,10 @@ struct Copier<'a> {
     search: ContentSearch,
     /// Time since which the search has had work, in Unix milliseconds.
     searching_since: i64,
-    /// Mirrors whose files need no copy, with their revisions, as of a registry.
+    /// Mirrors whose files need no copy, with their revisions, and the time of the next look at them.
     mirrors: Vec<MirroredFiles>,
     revisions: Vec<(Uuid, u64)>,
-    registry: Option<RegistryPosition>,
+    mirrors_at: Instant,
     /// Contents that are queued, being sent, or have failed, each with the time since which it waits.
     wanted: BTreeMap<ContentId, i64>,
     queue: VecDeque<LocalFile>,
@@ -141,7 +142,7 @@ impl<'a> Copier<'a> {
             searching_since: 0,
             mirrors: Vec::new(),
             revisions: Vec::new(),
-            registry: None,
+            mirrors_at: now,
             wanted: BTreeMap::new(),
             queue: VecDeque::new(),
             uploads: FuturesUnordered::new(),
@@ -171,13 +172,15 @@ impl<'a> Copier<'a> {
         loop {
             slice.renew().await;
             let now = clock::monotonic();
-            self.follow_mirrors(&backup.context.registrar.current())?;
             if changes_at <= now && watch.is_due() && self.search.has_room() {
                 backup.note_waiting(Part::Contents);
                 let changed = client.take_changes(association, &watch).await?.changed;
                 self.resume_search().add_changes(changed);
+                // A file must not be copied for want of a mirror that is older than it.
+                self.mirrors_at = now;
                 changes_at = now + CHANGES_INTERVAL;
             }
+            self.follow_mirrors(now)?;
             let is_outgrown = self.room_bytes == 0 && !self.stored.has_unneeded() && self.search.is_over();
             if inventory.is_terminated() && (is_outgrown || self.inventory_at + INVENTORY_INTERVAL <= now) {
                 self.stored.begin_inventory();
@@ -227,13 +230,29 @@ impl<'a> Copier<'a> {
         self.search_all()
     }
 
-    /// Searches all files again if a mirror has stopped or changed.
-    fn follow_mirrors(&mut self, registry: &Registry) -> Result<(), StoreError> {
-        // The creator of a mirror may also expire without a change.
-        if self.registry.replace(registry.position()) == Some(registry.position()) && !self.search.is_over() {
+    /// Searches all files again if a mirror has stopped or changed, or keeps failing.
+    fn follow_mirrors(&mut self, now: Instant) -> Result<(), StoreError> {
+        if now < self.mirrors_at {
             return Ok(());
         }
-        let mirrors: Vec<_> = mirrors_in_buckets(registry, self.backup.job.key.association).collect();
+        self.mirrors_at = now + CHANGES_INTERVAL;
+        let (registry, association) = (
+            self.backup.context.registrar.current(),
+            self.backup.job.key.association,
+        );
+        let failing_since = |id| {
+            self.backup
+                .kind
+                .mirrors
+                .status(association, id)
+                .ok()?
+                .failing_since
+        };
+        let mirrors: Vec<_> = mirrors_in_buckets(&registry, association)
+            .filter(|mirror| {
+                failing_since(mirror.id).is_none_or(|since| clock::now_ms() - since < MIRROR_OUTAGE_MS)
+            })
+            .collect();
         let revisions: Vec<_> = mirrors
             .iter()
             .map(|mirror| (mirror.id, mirror.revision))
@@ -322,6 +341,7 @@ impl<'a> Copier<'a> {
         let is_due = self.stored.has_unneeded()
             && self.inventory_at + DELETE_DELAY <= now
             && self.search.is_over()
+            && self.errors.is_empty()
             && registry.removal_hold(association).is_none()
             && !backup.context.work.is_searching(association)
             && backup

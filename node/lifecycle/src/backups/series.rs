@@ -20,7 +20,9 @@ use super::{Backup, Failure, RETRY_BACKOFF};
 /// Shortest time between a change and its round. A mirror has usually sent the file by then.
 const GATHER_TIME: Duration = Duration::from_secs(2);
 /// Interval at which the target is asked if it still has the series.
-const CHECK_INTERVAL: Duration = Duration::from_secs(3600);
+const CHECK_INTERVAL: Duration = Duration::from_secs(300);
+/// The same while nothing changes.
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(3600);
 /// Bytes that a round counts for at least, because a restore needs a request for each.
 const ROUND_MIN_BYTES: u64 = 16 << 10;
 /// Bytes of changes that even the smallest series takes.
@@ -56,7 +58,7 @@ struct OpenSeries {
     room_bytes: u64,
     /// ID of its secrets key. After a replacement, the operator may discard that key.
     key_id: String,
-    check_at: Instant,
+    checked_at: Instant,
 }
 
 impl Backup<'_> {
@@ -94,8 +96,14 @@ impl Backup<'_> {
             let has_changed = timeout_at(Instant::now() + super::TICK, source.wait_for_change())
                 .await
                 .is_ok();
-            if series.check_at <= Instant::now() {
-                series.check_at = Instant::now() + CHECK_INTERVAL;
+            if series.checked_at.elapsed()
+                >= if has_changed {
+                    CHECK_INTERVAL
+                } else {
+                    IDLE_CHECK_INTERVAL
+                }
+            {
+                series.checked_at = Instant::now();
                 if !self.is_newest_and_whole(series.next).await.unwrap_or(false) {
                     return false;
                 }
@@ -108,12 +116,16 @@ impl Backup<'_> {
     }
 
     async fn is_newest_and_whole(&self, next: RoundName) -> Result<bool, Failure> {
-        let names = list_rounds(&*self.open_target()?, Some(next.stream)).await?;
+        let target = self.open_target()?;
+        let mut earlier = list_rounds(&target, Some(next.stream)).await?;
+        let names = earlier.split_off(&RoundName { number: 0, ..next });
         let own = (0..next.number).map(|number| RoundName { number, ..next });
-        Ok(names
-            .into_iter()
-            .filter(|name| name.series >= next.series)
-            .eq(own))
+        let is_whole = names.into_iter().eq(own);
+        if is_whole {
+            // Deletes may have failed when the series began.
+            remove_old(&target, &earlier).await;
+        }
+        Ok(is_whole)
     }
 
     /// Writes the next round of a series, or the full round of a new one.
@@ -139,7 +151,7 @@ impl Backup<'_> {
                 },
                 room_bytes: 0,
                 key_id: context.registrar.secrets().key_id(),
-                check_at: Instant::now() + CHECK_INTERVAL,
+                checked_at: Instant::now(),
             }
         };
         let (name, taken) = (series.next, clock::monotonic());

@@ -234,7 +234,13 @@ pub(super) fn health_of(supervisor: &Supervisor<BackupKind>) -> JobHealth {
         let remedy = "stop this installation, or stop the other one and run filegridctl reclaim";
         faults.push(Fault::new(Subject::Job, JobState::Stopped, cause, remedy));
     }
-    if destinations.is_lacking {
+    let operators = registry.resources_of(AssociationId::NIL, ResourceKind::Target);
+    let protecting: Vec<_> = operators.filter(|target| target.protects()).collect();
+    if !protecting.is_empty() && protecting.iter().all(|target| !target.enabled) {
+        let cause = "the target that protects the installation is disabled";
+        let remedy = "enable or delete it, or choose another bucket with filegridctl protect";
+        faults.push(Fault::new(Subject::Job, JobState::Stopped, cause, remedy));
+    } else if destinations.is_lacking {
         let cause = "no target may receive it: with several associations, only an enabled target of the operator does";
         let remedy = "protect the installation in the console, or with filegridctl protect";
         faults.push(Fault::new(Subject::Job, JobState::Stopped, cause, remedy));

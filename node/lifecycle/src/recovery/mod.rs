@@ -30,7 +30,7 @@ use filegrid_common::calendar::rfc3339;
 use filegrid_common::registry::{Registry, RegistryCommand};
 use filegrid_jobs::{Job, JobKey, JobKind, Limit, Signal, Supervisor, Turns};
 use filegrid_jobs::{JobHealth, JobState};
-use filegrid_store::{StoreError, recovering_associations};
+use filegrid_store::{StoreError, forgotten_uses_row, recovering_associations};
 use filegrid_tree::AssociationId;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -290,11 +290,17 @@ impl Recovery {
             recovery.run().await?
         };
         // Until now, the row of the lost tree has held them.
+        let mut rows = Vec::new();
         if let Some(loss) = loss {
-            filegrid_flows::disable_after_loss(&context.registrar, association, loss.lost_at_ms).await?;
+            // The first start may have been a passive one, beside which the old installation went on.
+            let until_ms = loss.lost_at_ms.max(found_object::ms_of(context.work.started));
+            filegrid_flows::disable_after_loss(&context.registrar, association, until_ms).await?;
+            rows.extend([
+                row_of(association, None),
+                forgotten_uses_row(association, until_ms),
+            ]);
         }
         // A source that has failed, or that was created meanwhile, keeps its request, and a mirror waits for it.
-        let mut rows = Vec::from_iter(lost.map(|_| row_of(association, None)));
         for resource in sources_of(&context.registrar.current(), association) {
             let mut searched = sources.iter().filter(|source| !source.has_failed());
             if !searched.any(|source| source.id == resource.id) {

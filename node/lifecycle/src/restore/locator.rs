@@ -46,6 +46,8 @@ pub(super) struct Locator<'a, 'o> {
     /// Held objects by entity tag and size, each with the index of its mirror.
     held: HashMap<(Option<String>, u64), (usize, RemoteContent)>,
     looks_count: usize,
+    /// Versions of all files that were searched.
+    versions: HashSet<u64>,
 }
 
 impl<'a, 'o> Locator<'a, 'o> {
@@ -94,6 +96,7 @@ impl<'a, 'o> Locator<'a, 'o> {
             has_indexed_mirrors: false,
             held,
             looks_count: 0,
+            versions: HashSet::new(),
         })
     }
 
@@ -105,6 +108,7 @@ impl<'a, 'o> Locator<'a, 'o> {
         batch: &mut KvBatch,
     ) -> Result<Location, Failure> {
         let (mut expected, mut is_checked, content) = (None, true, (row.version, row.size));
+        self.versions.insert(row.version);
         if let Some(own) = row.remote() {
             let (target, is_archived) = (
                 Uuid::from_bytes(own.target),
@@ -172,6 +176,11 @@ impl<'a, 'o> Locator<'a, 'o> {
             None if is_checked && self.looks_count < LOOKS_MAX_COUNT => Location::Missing(expected),
             None => Location::Unchecked(expected),
         })
+    }
+
+    /// Returns true if the bin should have its contents in a bucket too.
+    pub(super) fn is_protected(&self) -> bool {
+        !self.protecting.is_empty()
     }
 
     fn is_listed(&self, object: &SavedObject) -> bool {
@@ -259,8 +268,13 @@ impl<'a, 'o> Locator<'a, 'o> {
             let mut after = String::new();
             while let Some(objects) = mirror.next_objects(self.saved, &mut after)? {
                 for object in objects.iter().filter(|object| !lost.contains(&object.path)) {
+                    // Any other object may be the previous version of a lost file, from before a move.
+                    let is_explained = lost.is_empty()
+                        || self.versions.contains(&object.content().0)
+                        || lookup(self.saved, self.association, &TreePath::from_walk(&object.path))?
+                            .is_some();
                     // The last agreement tells a bucket mirror that the object has changed.
-                    if mirror.files.is_bucket || self.is_listed(object) {
+                    if is_explained && (mirror.files.is_bucket || self.is_listed(object)) {
                         mirror.keep(object, rows.batch()?);
                     }
                 }

@@ -16,6 +16,7 @@ mod rounds;
 mod server;
 mod tree;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
@@ -94,8 +95,8 @@ pub struct RestoredAssociation {
     pub lost_files: u64,
     /// Quoted paths of the first of them.
     pub lost_paths: Vec<String>,
-    /// True if one of them cannot be still on its way to the bucket.
-    pub has_overdue: bool,
+    /// Versions of the files without an object that are too old to be still on their way to the bucket.
+    pub overdue: BTreeSet<u64>,
     /// Number of files in the bin without an object.
     pub lost_bin_files: u64,
 }

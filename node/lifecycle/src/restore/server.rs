@@ -103,7 +103,7 @@ pub(super) async fn build(
         .reader
         .read_rows(Stream::Operators(keeper), &builder.saved)
         .await?;
-    builder.copy_state(AssociationId::NIL)?;
+    builder.copy_state(AssociationId::NIL, |_| true)?;
     let ServerBuilder {
         header,
         saved,
@@ -196,6 +196,13 @@ fn for_one_server(saved: &Registry, node: u64) -> Registry {
     registry
 }
 
+/// Returns true for the rows about the idempotency keys of uploads.
+fn is_upload_key(key: &[u8]) -> bool {
+    [Consumer::IdempotencyKey, Consumer::KeyQueue, Consumer::KeyOwner]
+        .iter()
+        .any(|consumer| consumer.owns(key))
+}
+
 impl ServerBuilder<'_, '_> {
     async fn restore_association(
         &mut self,
@@ -223,7 +230,7 @@ impl ServerBuilder<'_, '_> {
         };
         self.header.sequence = self.header.sequence.max(header.sequence);
         self.header.start_number = self.header.start_number.max(header.start_number);
-        self.copy_state(key)?;
+        self.copy_state(key, |key| !Consumer::Mirror.owns(key) && !is_upload_key(key))?;
         let (saved, mut event) = (self.saved.snapshot(), 0);
         saved.get(&keys::last_event(key), &mut |bytes| {
             event = bytes.try_into().map_or(0, u64::from_le_bytes)
@@ -240,13 +247,21 @@ impl ServerBuilder<'_, '_> {
             lost: HashSet::new(),
         };
         builder.build(lost.last_event).await?;
+        // A sender who repeats the upload of a lost file must not get its stored success.
+        if report.lost_files + report.unchecked_files == 0 {
+            self.copy_state(key, is_upload_key)?;
+        }
         Ok(report)
     }
 
-    /// Takes over the history of an association, and the state of its jobs other than mirrors.
-    fn copy_state(&mut self, association: AssociationId) -> Result<(), Failure> {
+    /// Takes over some kinds of the rows with the history of an association and the state of its jobs.
+    fn copy_state(
+        &mut self,
+        association: AssociationId,
+        is_wanted: fn(&[u8]) -> bool,
+    ) -> Result<(), Failure> {
         let saved = self.saved.snapshot();
-        let mut ranges = state_ranges(association).filter(|(from, _)| !Consumer::Mirror.owns(from));
+        let mut ranges = state_ranges(association).filter(|(from, _)| is_wanted(from));
         ranges.try_for_each(|range| self.rows.copy(saved.as_ref(), range))
     }
 

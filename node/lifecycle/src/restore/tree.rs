@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::path::Path;
 
+use filegrid_base::clock;
 use filegrid_store::kv::{FjallStore, KvBatch, KvError, KvStore as _};
 use filegrid_store::saved_rows::{KeyRange, put_entry, roots_of, take_rows};
 use filegrid_tree::{DirId, FileRow, Row, View, bin_name, keys, root_name};
@@ -16,7 +17,7 @@ const BATCH_MAX_COUNT: usize = 2000;
 /// Paths of lost files that the report has for an association.
 const NAMED_MAX_COUNT: usize = 100;
 /// Age of a file from which on a bucket should have it.
-const OVERDUE_MS: i64 = 900_000;
+const OVERDUE_US: u64 = 900_000_000;
 
 /// Local tree of the new `DATA`.
 pub(super) struct NewRows {
@@ -218,17 +219,21 @@ impl TreeBuilder<'_, '_> {
                 } else {
                     " (an earlier version that a flow still owed)"
                 };
+                // No other list has the held versions.
+                let is_named = !is_in_tree || report.lost_paths.len() < NAMED_MAX_COUNT;
                 report
                     .lost_paths
-                    .extend((report.lost_paths.len() < NAMED_MAX_COUNT).then(|| format!("{path:?}{suffix}")));
-                let written_ms = i64::try_from(file.version / 1000).unwrap_or(i64::MAX);
-                let has_had_object = matches!(location, Some(Location::Missing(Some(_))));
-                report.has_overdue |=
-                    has_had_object || filegrid_base::clock::now_ms() - written_ms > OVERDUE_MS;
+                    .extend(is_named.then(|| format!("{path:?}{suffix}")));
                 &mut report.lost_files
             }
         };
         *count += 1;
+        if let Some(Location::Missing(expected)) = &location
+            && (is_in_tree || self.locator.is_protected())
+            && (expected.is_some() || clock::now_us().saturating_sub(file.version) > OVERDUE_US)
+        {
+            report.overdue.insert(file.version);
+        }
         let remote = match location {
             None => None,
             Some(Location::Found(remote) | Location::Unchecked(Some(remote))) => Some(remote),

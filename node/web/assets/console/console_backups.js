@@ -1,6 +1,6 @@
 // Backups on the first page: what a restore would bring back, and the form that protects the installation.
 
-import { caller, consoleForm, explain, linkTo, siteAt } from "./console_parts.js";
+import { caller, consoleForm, explain, siteAt } from "./console_parts.js";
 import { nodeName } from "./console_status.js";
 import { call } from "/web/api.js";
 import { button, element } from "/web/dom.js";
@@ -23,7 +23,7 @@ const say = wordsOf("backups", {
   isUnknown: ["The state of the backups is unknown", "Der Stand der Sicherungen ist unbekannt"],
   isSuperseded: ["A restored server has taken over", "Ein wiederhergestellter Server hat übernommen"],
   last: ["Last backup: {time}.", "Letzte Sicherung: {time}."],
-  noBackup: ["No backup has been written.", "Es wurde keine Sicherung geschrieben."],
+  noBackup: ["No backup has been written since the start.", "Seit dem Start wurde keine Sicherung geschrieben."],
   saved: ["Everything is saved.", "Alles ist gesichert."],
   saving: ["Changes are on their way to the bucket.", "Änderungen sind auf dem Weg in den Bucket."],
   silent: ["No reply from: {names}.", "Keine Antwort von: {names}."],
@@ -39,9 +39,9 @@ const say = wordsOf("backups", {
   submit: ["Test and protect", "Testen und schützen"],
   keepKey: ["Keep the secrets key elsewhere", "Bewahren Sie den Schlüssel woanders auf"],
   keepKeyText: [
-    "The bucket works, and backups begin. None can be restored without the file secrets.key of the data directory. " +
+    "The bucket works, and backups begin. None can be restored without the nodes' file secrets.key. " +
       "Keep a copy away from these machines and from the bucket, together with this command.",
-    "Die Sicherungen beginnen. Ohne die Datei secrets.key aus dem Datenverzeichnis sind sie nicht lesbar. " +
+    "Die Sicherungen beginnen. Ohne die Datei secrets.key der Knoten sind sie nicht lesbar. " +
       "Bewahren Sie eine Kopie fern von diesen Rechnern und vom Bucket auf, zusammen mit diesem Befehl.",
   ],
   command: ["Restore command", "Befehl zur Wiederherstellung"],
@@ -103,11 +103,9 @@ const breakBeforeOption = (match, option) => (option ? " \\\n  --" : match);
 function missingLines(unprotected) {
   return [...new Set(unprotected.map(({ reason }) => reason))].map((reason) => {
     const all = unprotected.filter((one) => one.reason === reason);
-    const links = all
-      .slice(0, NAMES_MAX_COUNT)
-      .flatMap(({ association, name }, index) => [index ? ", " : " ", linkTo(`#associations/${association}`, name)]);
+    const names = all.slice(0, NAMES_MAX_COUNT).map(({ name }) => say("quoted", { name }));
     const more = all.length > NAMES_MAX_COUNT ? say("others", { count: all.length - NAMES_MAX_COUNT }) : "";
-    return [say("missing"), ...links, `${more} (${visibleName(reason)}).`];
+    return visibleName(`${say("missing")} ${names.join(", ")}${more} (${reason}).`);
   });
 }
 

@@ -202,8 +202,8 @@ export function overviewView(opener) {
   const parts = [
     { root: warnings.root, refresh: checkNodes },
     { root: needs.root },
-    backupsSection((action) => view.run(action)),
     { root: today.root, refresh: readToday },
+    backupsSection((action) => view.run(action)),
     { root: machinesSection.root },
     trafficSection(t("traffic"), { route: "/admin/traffic", historyHref: "#history" }, (action) => view.run(action)),
     { root: figures.root, refresh: checkLists },
