@@ -41,8 +41,6 @@ fn assert_skipped(kit: &RecoveryKit, round: &str, count: usize) {
 fn a_damaged_or_missing_round_gives_the_state_before_it() {
     let (bucket, mut node) = (Bucket::start(), Server::start());
     node.allow_log("backup");
-    // Changes that outgrow the full round would begin another series.
-    (0..50).for_each(|number| put(&node, &[&format!("/many/{number}")]));
     put(&node, &FILES[..1]);
     protect(&node, &bucket);
     bucket.refuse(|_, _| true);

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::process::{Command, Output};
 use std::sync::Arc;
 
+use filegrid_common::atomic_file;
 use filegrid_harness::process::{assert_success, run};
 use filegrid_harness::{Server, program};
 use tempfile::TempDir;
@@ -46,12 +47,13 @@ impl RecoveryKit {
     /// Runs `filegrid restore` in a new directory.
     pub(crate) fn restore(&self, options: &[&str]) -> Restored {
         let (directory, scratch) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        std::fs::write(directory.path().join("key"), &self.secrets_key).unwrap();
+        atomic_file::create(&directory.path().join("key"), &self.secrets_key).unwrap();
         let mut command = Command::new(program());
         command
             .current_dir(directory.path())
             .env("TMPDIR", scratch.path());
         command.envs([("FILEGRID_LOG_SEGMENT_MIB", "8"), ("FILEGRID_LOW_WATER_MIB", "1")]);
+        command.env("FILEGRID_TARGET_NETWORKS", "127.0.0.1");
         command.args(["restore", "--data=data", "--secrets-key=key"]);
         let output = run(command.args(self.bucket.restore_options()).args(options));
         assert_eq!(

@@ -26,18 +26,31 @@ fn mirrored_node(bucket: &Bucket, paths: &[&str]) -> (Server, String) {
 
 #[test]
 #[ignore = "slow"]
-fn the_files_of_a_directory_that_was_renamed_after_the_last_round_return_once() {
+fn files_that_a_mirror_has_renamed_after_the_last_round_return_once() {
+    assert_renamed_files_return_once("mirror", 0);
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn files_that_a_bucket_mirror_has_renamed_after_the_last_round_return_once() {
+    // The first refresh follows the minute of the fence.
+    assert_renamed_files_return_once("bucket", 60);
+}
+
+fn assert_renamed_files_return_once(mode: &str, wait_s: u64) {
     let (bucket, paths) = (
         Bucket::start(),
-        ["/bucket/old/a", "/mirror/old/a", "/mirror/old/archived/a"],
+        ["a", "below/a"].map(|name| format!("/{mode}/old/{name}")),
     );
-    let (node, target) = mirrored_node(&bucket, &paths);
-    archive(&node, "/mirror/old/archived", &target);
+    // A bucket mirror holds its removals back if no known object remains.
+    let (node, target) = mirrored_node(&bucket, &[&paths[0], &paths[1], "/bucket/unmoved"]);
+    if mode == "mirror" {
+        archive(&node, "/mirror/old/below", &target);
+    }
     wait_until_saved(&node);
     bucket.refuse(|key, _| key.starts_with(".filegrid/state/") || key.starts_with(".filegrid/backups/"));
-    rename(&node, "/bucket/old", "/bucket/new");
-    rename(&node, "/mirror/old", "/mirror/new");
-    let moved = paths.map(|path| path.replace("old", "new"));
+    rename(&node, &format!("/{mode}/old"), &format!("/{mode}/new"));
+    let moved = paths.each_ref().map(|path| path.replace("old", "new"));
     let only_files = |mut paths: Vec<String>| {
         paths.retain(|path| path.ends_with("/a") && !path.contains(".filegrid"));
         paths.sort();
@@ -59,6 +72,7 @@ fn the_files_of_a_directory_that_was_renamed_after_the_last_round_return_once() 
     bucket.refuse(|_, _| false);
 
     let node = kit.recover();
+    pause(wait_s);
     for (old, new) in paths.iter().zip(&moved) {
         assert_eq!(download(&node, &node.token, new), *old);
         poll_eq!(node.get(old).status, 404);
@@ -94,6 +108,8 @@ fn an_unsent_overwrite_does_not_cost_the_older_object() {
             Some(path.as_bytes()),
             "{path}"
         );
-        assert_eq!(download(&node, &node.token, path), path);
     }
+    // Only a bucket mirror serves an object that is older than its lost file.
+    assert_eq!(download(&node, &node.token, "/bucket/a"), "/bucket/a");
+    poll_eq!(lost(&node), ["/mirror/a"]);
 }

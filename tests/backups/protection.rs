@@ -96,6 +96,9 @@ fn protection_survives_other_changes_and_ends_visibly() {
         send(&node, method, &route, &body);
         assert_eq!(get(&node, "/admin/backups")["isProtected"], false);
         wait_for_text(&node, "/admin/backups", node.association());
+        if body["enabled"] == false {
+            wait_for_text(&node, "/admin/jobs", "is disabled");
+        }
     }
 }
 
@@ -115,6 +118,7 @@ fn only_a_readable_unreserved_bucket_of_the_operator_protects() {
     for (fields, reason) in [
         (with("storageClass", "GLACIER"), "not cold"),
         (with("association", node.association()), "reserved"),
+        (with("checksum", "none"), "verified uploads"),
         (directory, "only a bucket"),
     ] {
         for route in ["/admin/targets", "/admin/backups/protect"] {
@@ -164,15 +168,7 @@ fn tenants_reach_no_backup_through_a_protecting_target() {
     let saved = contents();
     assert_eq!(saved.len(), 3);
     bucket.store.insert(&format!("{own}/foreign"), b"1").unwrap();
-    let flow = format!("/flows/{}", create(&node, "/flows", &fetch("/")));
-    assert_eq!(items(&node, "/targets").len(), 1);
-    let preview = send(&node, "POST", &format!("{flow}/preview"), &json!({})).to_string();
-    assert!(
-        preview.contains("foreign") && !preview.contains(".filegrid"),
-        "{preview}"
-    );
-    send(&node, "DELETE", &flow, &Value::Null);
-
+    assert_eq!(node.json(&node.token, "/flows", &fetch("/")).status, 400);
     create(
         &node,
         "/mirrors?confirm=true",
@@ -180,6 +176,7 @@ fn tenants_reach_no_backup_through_a_protecting_target() {
     );
     poll(|| node.get("/out/foreign").status == 200 && bucket.store.content(&format!("{own}/b")).is_some());
     assert_eq!(entries(&node, "/out/.filegrid/contents").len(), 1);
+    assert_eq!(items(&node, "/targets").len(), 1);
     let now = contents();
     assert!(
         saved.iter().all(|key| now.contains(key)) && !now.concat().contains("planted"),

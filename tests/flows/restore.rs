@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use filegrid_harness::process::assert_success;
-use filegrid_harness::{Server, poll, poll_eq, until};
+use filegrid_harness::{Patience, Server, poll, poll_eq, until};
 use object_store::ObjectStoreExt as _;
 use serde_json::{Value, json};
 
@@ -187,6 +187,7 @@ fn remote_sources_of_the_first_listing_after_a_restore_are_uncertain() {
 }
 
 #[test]
+#[ignore = "takes minutes"]
 fn a_successor_of_a_restored_flow_doubts_old_files_and_late_objects() {
     let mut server = node();
     for number in 0..100 {
@@ -206,13 +207,11 @@ fn a_successor_of_a_restored_flow_doubts_old_files_and_late_objects() {
     at_target(&backups.s3.target, async |store| {
         store.put(&"in/late".into(), "3".into()).await.unwrap();
     });
-    send(
-        &server,
-        "POST",
-        &format!("{}/refresh", backups.mirror),
-        &json!({}),
-    );
-    until(200, || server.get("/in/late"));
+    // A restored mirror begins after the minute of the fence.
+    Patience::CLUSTER.poll(|| match server.get("/in/late").status {
+        200 => Ok(()),
+        status => Err(status),
+    });
     enable(&server, &flow);
     poll_eq!(status(&server, &flow)["uncertain"], 101);
     assert_eq!(

@@ -8,7 +8,7 @@ import { GERMAN_PHONE, addCustomer, admin, openConsole, see, submit, unfold } fr
 export async function checkBackups(browser) {
   await addCustomer(HOSTILE, {});
   const page = await openConsole(browser);
-  await see(page, "No backup has been written.");
+  await see(page, "No backup has been written");
   await see(page.locator(".backups"), HOSTILE);
   await checkState(page, "console unprotected");
 
@@ -31,7 +31,7 @@ export async function checkBackups(browser) {
   await admin("PATCH", `/targets/${id}`, { protects: false });
   const phone = await openConsole(browser, GERMAN_PHONE);
   await press(phone, "Diese Installation schützen");
-  await phone.getByLabel("Ziel", { exact: true }).selectOption(id);
+  await phone.getByLabel("Ziel", { exact: true }).selectOption({ label: "protection" });
   await press(phone, "Testen und schützen");
   await press(phone, "Fertig");
   await see(phone.locator(".backups.good"), "Letzte Sicherung:");
