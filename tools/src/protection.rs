@@ -141,9 +141,11 @@ impl AdminClient {
         let info: BackupsInfo = read(&json)?;
         let mut lines = vec![info.verdict().to_owned()];
         for target in &info.targets {
-            let time = target.last_backup_at.map_or("no backup since the start".to_owned(), |at| {
-                format!("last backup {}", rfc3339(at))
-            });
+            let time = target
+                .last_backup_at
+                .map_or("no backup since the start".to_owned(), |at| {
+                    format!("last backup {}", rfc3339(at))
+                });
             lines.push(format!("target {:?} ({}): {time}", target.name, target.id));
             lines.extend(target.error.iter().map(|error| format!("    {error}")));
         }

@@ -107,7 +107,7 @@ pub(super) async fn build(
     let ServerBuilder {
         header,
         saved,
-        mut rows,
+        rows,
         listings,
         now_us,
         ..
@@ -121,29 +121,8 @@ pub(super) async fn build(
     drop(saved);
     std::fs::remove_dir_all(&scratch)?;
     let logs = header.logs;
-    rows.batch()?
-        .entries
-        .extend((0..logs).map(|log| DataHistory::begin(now_us, None).row(log)));
     (options.progress)(format_args!("Writing the directory tree"));
-    // Above 0, so that the node skips the sequences that its lost logs may have used.
-    let producer = Producer {
-        applied: header.sequence.max(1),
-        as_of_ms: header.taken_ms,
-        ..Producer::default()
-    };
-    let meta = data.join("meta");
-    rows.finish(|tree| {
-        Ok(create_member(
-            &meta,
-            &SingleServer {
-                registry: &registry,
-                tree,
-                node,
-                logs,
-                producer,
-            },
-        )?)
-    })?;
+    write_tree_and_member(rows, &registry, &header, now_us, data)?;
     let restored = RestoredData {
         node,
         taken_ms: header.taken_ms,
@@ -160,6 +139,38 @@ pub(super) async fn build(
             files,
         },
     ))
+}
+
+fn write_tree_and_member(
+    mut rows: NewRows,
+    registry: &Registry,
+    header: &Header,
+    now_us: u64,
+    data: &Path,
+) -> Result<(), Failure> {
+    let (node, logs) = (header.node, header.logs);
+    rows.batch()?
+        .entries
+        .extend((0..logs).map(|log| DataHistory::begin(now_us, None).row(log)));
+    // Above 0, so that the node skips the sequences that its lost logs may have used.
+    let producer = Producer {
+        applied: header.sequence.max(1),
+        as_of_ms: header.taken_ms,
+        ..Producer::default()
+    };
+    let meta = data.join("meta");
+    rows.finish(|tree| {
+        Ok(create_member(
+            &meta,
+            &SingleServer {
+                registry,
+                tree,
+                node,
+                logs,
+                producer,
+            },
+        )?)
+    })
 }
 
 /// Checks that the address and the credentials in the registry still lead to the rounds.
