@@ -9,7 +9,9 @@ use super::requests::{
     archive, create, download, lost, pause, put, rename, wait_until_mirrored, wait_until_saved,
 };
 
-/// Starts a node whose directories `/bucket` and `/mirror` have mirrors of these modes. Returns their target too.
+/// Starts a node whose directories `/bucket` and `/mirror` have mirrors of these modes.
+///
+/// Returns their target too.
 fn mirrored_node(bucket: &Bucket, paths: &[&str]) -> (Server, String) {
     let mut node = Server::start_with(&SETTINGS);
     node.allow_log("backup");

@@ -20,7 +20,7 @@ const UNITS: [&str; 2] = [
 ];
 /// Text in the names and contents of uploads.
 const MARKER: &str = "confidential-7f3a91";
-/// Text outside of the encrypted directories, which proves that a search of the images finds plain text.
+/// Text outside of the encrypted directories, which proves that the search finds plain text.
 const CONTROL: &str = "public-52c8e0";
 /// Mount points with their sizes in MiB. Replicas go to the disk with more free space.
 const DISKS: [(&str, u32); 2] = [("root", 600), ("disk2", 800)];

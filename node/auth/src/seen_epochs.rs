@@ -1,4 +1,4 @@
-//! Epochs that this node has read at its buckets, by which it learns that a restored server has superseded it.
+//! Epochs that this node has read at its buckets, which show if a restored server has superseded it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! `filegrid restore`: creates `DATA` from the newest backup at a storage target, or checks that it could.
+//! `filegrid restore`: creates `DATA` from the newest backup at a target, or checks that it could.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -46,7 +46,7 @@ pub struct Restore {
     /// ID of a lost node, if the target has backups of several installations.
     #[arg(long, value_name = "ID")]
     node: Option<String>,
-    /// Name of the backup, such as 20261224180000.backup, or state for the rounds [default: the newest intact one].
+    /// Backup, such as 20261224180000.backup, or state for the rounds [default: the newest intact one].
     #[arg(long, value_name = "NAME")]
     backup: Option<String>,
     /// Only proves that a restore would work: restores to a temporary directory, and removes that.

@@ -1,4 +1,4 @@
-//! Decides on each change before its request is sent: at a fenced target, on a passive node, and for an FTP server.
+//! Decides on each change before its request: at a fenced target, a passive node, or an FTP server.
 
 use std::fmt;
 use std::sync::{Arc, Weak};

@@ -100,7 +100,11 @@ impl Backup<'_> {
                     (duration * PAUSE_FACTOR).min(PAUSE_MAX)
                 }
                 Err(error) => {
-                    tracing::warn!(target = %self.target.id, %error, "cannot write a cluster backup to a storage target");
+                    tracing::warn!(
+                        target = %self.target.id,
+                        %error,
+                        "cannot write a cluster backup to a storage target"
+                    );
                     self.note_failure(Part::Member, &error);
                     backoff.next_delay()
                 }

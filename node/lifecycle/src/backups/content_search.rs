@@ -1,4 +1,4 @@
-//! Finds the files whose content no bucket has by other means: first among all, then among the changed ones.
+//! Finds the files whose content no bucket has by other means, and follows their changes.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -28,7 +28,9 @@ pub(super) struct LocalFile {
     pub row: FileRow,
 }
 
-/// Rows that are still to be read. Each step takes a new snapshot: what moves meanwhile is a further change.
+/// Rows that are still to be read.
+///
+/// Each step takes a new snapshot: what moves meanwhile is a further change.
 #[derive(Default)]
 pub(super) struct ContentSearch {
     /// Keys of entries.

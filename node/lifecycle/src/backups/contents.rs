@@ -1,4 +1,4 @@
-//! Copies the contents of an association's files to a protecting target, and deletes those that nothing needs.
+//! Copies the contents of an association's files to a protecting target, and deletes unneeded ones.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
@@ -35,9 +35,11 @@ const PARTS_COUNT: usize = 4;
 const INVENTORY_INTERVAL: Duration = Duration::from_secs(86_400);
 /// An earlier one follows when the uploads exceed the needed contents, and these bytes.
 const INVENTORY_MIN_BYTES: u64 = 1 << 30;
-/// Time between an inventory and its deletes, in which a restore or rehearsal can read the earlier state.
+/// Time between an inventory and its deletes, in which a restore can read the earlier state.
 const DELETE_DELAY: Duration = Duration::from_secs(600);
-/// Time after which the files of a failing mirror are copied. The operator cannot repair a tenant's target.
+/// Time after which the files of a failing mirror are copied.
+///
+/// The operator cannot repair a tenant's target.
 const MIRROR_OUTAGE_MS: i64 = 900_000;
 
 type Upload<'a> = LocalBoxFuture<'a, (LocalFile, Result<(), TransferError>)>;
@@ -353,7 +355,12 @@ impl<'a> Copier<'a> {
         let results = join_all(ids.map(|id| backup.delete_content(id))).await;
         if let Some(error) = results.into_iter().find_map(Result::err) {
             // Some buckets refuse deletes. The next inventory finds the contents again.
-            tracing::info!(%association, target = %backup.target.id, %error, "cannot delete an old content of the backup");
+            tracing::info!(
+                %association,
+                target = %backup.target.id,
+                %error,
+                "cannot delete an old content of the backup"
+            );
             self.stored.end_deletes();
         }
         is_due

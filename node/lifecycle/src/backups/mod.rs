@@ -184,7 +184,9 @@ pub(crate) struct BackupKind {
 }
 
 impl BackupKind {
-    /// Waits for the turn of a round. Targets take the place of associations, so a silent one holds up no other.
+    /// Waits for the turn of a round.
+    ///
+    /// Targets take the place of associations, so a silent one holds up no other.
     async fn take_turn(&self, target: Uuid) -> Turn {
         self.rounds
             .take(AssociationId::from_bytes(target.into_bytes()), 0)

@@ -55,7 +55,9 @@ impl fmt::Display for Stream {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RoundName {
     pub stream: Stream,
-    /// Rises with each full round. Only one run of one job writes a series, so two writers cannot mix their rounds.
+    /// Rises with each full round.
+    ///
+    /// Only one run of one job writes a series, so two writers cannot mix their rounds.
     pub series: u64,
     /// 0 for the full round. Each later one has the changes since the round before it.
     pub number: u32,

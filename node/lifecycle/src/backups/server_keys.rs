@@ -15,7 +15,7 @@ const KEY_FILE_MAX_BYTES: u64 = 64 << 10;
 pub struct ServerKeys {
     /// `DATA` of the process, also for one of its groups.
     pub data: PathBuf,
-    /// Configured host keys, by the paths in `DATA` at which a server without that configuration finds them.
+    /// Configured host keys, by the paths in `DATA` at which an unconfigured server finds them.
     pub configured: BTreeMap<String, String>,
 }
 

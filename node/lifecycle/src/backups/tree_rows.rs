@@ -23,7 +23,9 @@ pub(super) struct TreeRows<'a> {
     watch: Arc<RowWatch>,
 }
 
-/// Files, events and what jobs have delivered cause a round. The status of a job only joins the next one.
+/// Files, events and what jobs have delivered cause a round.
+///
+/// The status of a job only joins the next one.
 fn interest(key: &[u8]) -> Interest {
     let is_event = Consumer::LastActivity.owns(key) || Consumer::OpenDelivery.owns(key);
     if RowKind::Entry.owns(key) || is_event || is_object_row(key) {

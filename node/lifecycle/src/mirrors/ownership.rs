@@ -84,7 +84,9 @@ pub(super) struct FoundObject<'a> {
     pub is_equal: bool,
     pub expected: &'a Expectation,
     pub history: &'a DataHistory,
-    /// The history with the gaps before the last search. The search after a restore covers only the last gap.
+    /// The history with the gaps before the last search.
+    ///
+    /// The search after a restore covers only the last gap.
     pub full_history: &'a DataHistory,
     /// Start of this node in Unix microseconds.
     ///

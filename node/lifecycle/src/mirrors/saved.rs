@@ -144,7 +144,9 @@ impl SavedMirror {
         batch.put(row_key(self.key, HELD, key), Vec::new());
     }
 
-    /// Adds its other rows. It continues after an event, and takes no object of a lost file for its own work.
+    /// Adds its other rows.
+    ///
+    /// It continues after an event, and takes no object of a lost file for its own work.
     pub(crate) fn finish(
         self,
         view: &dyn View,

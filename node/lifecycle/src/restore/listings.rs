@@ -68,7 +68,9 @@ impl<'a> Listings<'a> {
             .map_or(true, |(target, _)| target.has_metadata())
     }
 
-    /// Lists a directory of a target unless that was done, and passes on its objects. False after a failure.
+    /// Lists a directory of a target unless that was done, and passes on its objects.
+    ///
+    /// False after a failure.
     pub(super) async fn list(
         &mut self,
         target: Uuid,

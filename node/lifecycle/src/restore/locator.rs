@@ -15,7 +15,9 @@ use crate::backups::stored_contents::{self, ContentId};
 use crate::mirrors::{SavedMirror, SavedObject};
 use crate::object_key::parse_archive_key;
 
-/// Objects of an association that are looked at one by one. The restored node searches further ones faster.
+/// Objects of an association that are looked at one by one.
+///
+/// The restored node searches further ones faster.
 const LOOKS_MAX_COUNT: usize = 10_000;
 
 /// Result of the search for a content.
@@ -24,7 +26,9 @@ pub(super) enum Location {
     Found(RemoteContent),
     /// A target that was not read may have it: in this object, if the round tells that.
     Unchecked(Option<RemoteContent>),
-    /// No target has it. An archive or bucket mirror had it in this object, and reports or follows that change.
+    /// No target has it.
+    ///
+    /// An archive or bucket mirror had it in this object, and reports or follows that change.
     Missing(Option<RemoteContent>),
 }
 
@@ -35,7 +39,9 @@ pub(super) struct Locator<'a, 'o> {
     listings: &'a mut Listings<'o>,
     saved: &'a dyn View,
     association: AssociationId,
-    /// Bucket mirrors first, whose files need not return to the disk. Each with true if its objects are listed.
+    /// Bucket mirrors first, whose files need not return to the disk.
+    ///
+    /// Each with true if its objects are listed.
     mirrors: Vec<(SavedMirror, bool)>,
     protecting: Vec<Uuid>,
     /// Targets of the archive rules.
@@ -100,7 +106,9 @@ impl<'a, 'o> Locator<'a, 'o> {
         })
     }
 
-    /// Finds the content of a file. `path` is `None` in the bin. `batch` takes what a mirror must know of it.
+    /// Finds the content of a file.
+    ///
+    /// `path` is `None` in the bin. `batch` takes what a mirror must know of it.
     pub(super) async fn locate(
         &mut self,
         path: Option<&str>,

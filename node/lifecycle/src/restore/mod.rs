@@ -1,4 +1,6 @@
-//! Creates `DATA` again from the [backups](crate::backups) at a storage target. Writes nothing to any target.
+//! Creates `DATA` again from the [backups](crate::backups) at a storage target.
+//!
+//! Writes nothing to any target.
 //!
 //! | module | contents |
 //! |---|---|

@@ -43,7 +43,9 @@ struct ServerBuilder<'a, 'o> {
     now_us: u64,
 }
 
-/// Writes the tree and the member to `data`. Returns the report, and what the caller has still to write.
+/// Writes the tree and the member to `data`.
+///
+/// Returns the report, and what the caller has still to write.
 pub(super) async fn build(
     reader: &mut RoundReader<'_>,
     SavedRegistry {
@@ -276,7 +278,7 @@ impl ServerBuilder<'_, '_> {
         ranges.try_for_each(|range| self.rows.copy(saved.as_ref(), range))
     }
 
-    /// Stores the period after the last round, which the restored node searches at the mirrors and archives.
+    /// Stores the period after the last round, which the restored node searches at its targets.
     fn note_loss(
         &mut self,
         association: AssociationId,

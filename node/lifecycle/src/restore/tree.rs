@@ -23,7 +23,9 @@ const OVERDUE_US: u64 = 900_000_000;
 pub(super) struct NewRows {
     store: FjallStore,
     batch: KvBatch,
-    /// Keys of the files without content. Only the member keeps them, so the node searches and lists them as lost.
+    /// Keys of the files without content.
+    ///
+    /// Only the member keeps them, so the node searches and lists them as lost.
     lost: Vec<Vec<u8>>,
 }
 
@@ -144,7 +146,9 @@ impl TreeBuilder<'_, '_> {
         Ok(())
     }
 
-    /// Writes an entry with everything below it. A deleted directory that has lost all its files is left out.
+    /// Writes an entry with everything below it.
+    ///
+    /// A deleted directory that has lost all its files is left out.
     async fn add(&mut self, top: Entry, area: Area) -> Result<(), Failure> {
         let former_path = top
             .row
@@ -191,7 +195,9 @@ impl TreeBuilder<'_, '_> {
         }
     }
 
-    /// Counts a file, and replaces its extents by an object. Returns false if the node cannot have the file.
+    /// Counts a file, and replaces its extents by an object.
+    ///
+    /// Returns false if the node cannot have the file.
     async fn point_at_object(&mut self, file: &mut FileRow, path: &str, area: Area) -> Result<bool, Failure> {
         let (report, is_in_tree) = (&mut *self.report, area == Area::Tree);
         (self.progress)(format_args!(

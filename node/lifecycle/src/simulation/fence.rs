@@ -1,4 +1,6 @@
-//! Two installations at one bucket. The node plays one of them, and the test writes the claims of the other.
+//! Two installations at one bucket.
+//!
+//! The node plays one of them, and the test writes the claims of the other.
 
 use std::fs;
 

@@ -24,7 +24,9 @@ use crate::upload::{TransferError, WriteGuard, location_of};
 
 /// Files that one change relocates. Their rows may be long.
 const RELOCATED_MAX_COUNT: usize = 32;
-/// Longest wait for a HEAD request. With all its repetitions, a silent bucket would look healthy for minutes.
+/// Longest wait for a HEAD request.
+///
+/// With all its repetitions, a silent bucket would look healthy for minutes.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Bucket of a running mirror. All its concurrent work shares it.
