@@ -400,6 +400,11 @@ fn health_and_metrics_show_all_faults_and_the_unsent_bytes() {
         ["4", "3", "1", "5", "7"]
     );
     poll(|| node.metric("filegrid_mirror_unsent_age_milliseconds") > 0.0);
+
+    let disabled = node.ask(&node.token, "PATCH", &mirror, &json!({"enabled": false}));
+    assert_eq!(disabled.status, 200);
+    node.put("/d/b/later", b"12");
+    poll_eq!(site.status(&mirror)["unsentBytes"].take(), 6);
 }
 
 #[test]

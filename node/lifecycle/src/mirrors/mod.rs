@@ -237,6 +237,10 @@ fn status_of(supervisor: &Supervisor<MirrorKind>, key: JobKey) -> Result<MirrorS
     let last_event = context.events.last(association)?;
     let mut status = snapshot.status(stopped_reason(&registry, mirror), last_event, clock::now_ms());
     status.is_current &= is_valid;
+    if let Some(bucket) = status.bucket.as_mut().filter(|_| status.stopped_reason.is_some()) {
+        let directory = MirroredFiles::new(mirror)?.directory;
+        bucket.estimate(&context.client.usage_of(association, &directory)?, status.bytes);
+    }
     Ok(status)
 }
 

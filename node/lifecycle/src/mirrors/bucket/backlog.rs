@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use filegrid_base::error::Error;
 use filegrid_files::limits::EVENTS_STEP_MAX_COUNT;
-use filegrid_store::StoredEvent;
+use filegrid_store::{StoredEvent, Usage};
 use filegrid_tree::EventKind;
 use serde::Serialize;
 
@@ -68,6 +68,12 @@ impl BucketStatus {
             is_fetching_back: progress.is_fetching_back(),
             ..self.clone()
         }
+    }
+
+    /// Estimates the bytes of a mirror that is stopped, and so measures nothing, from the sizes of its objects.
+    pub(in crate::mirrors) fn estimate(&mut self, usage: &Usage, object_bytes: u64) {
+        self.unsent_bytes = usage.bytes.saturating_sub(object_bytes).min(usage.local_bytes());
+        (self.cached_bytes, self.excluded_bytes) = (usage.local_bytes() - self.unsent_bytes, 0);
     }
 }
 
