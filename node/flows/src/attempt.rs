@@ -121,6 +121,7 @@ impl Attempt<'_> {
     async fn run(&mut self) -> Result<(), Interruption> {
         let (settings, job) = (&self.flow.plan.settings, &mut self.stored.job);
         if self.flow.loss.doubts(job) {
+            job.is_forgotten = true;
             return Err(Interruption::Uncertain(FORGOTTEN.to_owned()));
         }
         if job.state != FlowJobState::Waiting {

@@ -40,7 +40,7 @@ pub(crate) async fn decide(
         let registry = flow.context.registrar.current();
         !CreatedObject::from(flow.resource).may_use(&registry, path, Right::Download)
     });
-    let is_forgotten = job.is_forgotten();
+    let is_forgotten = job.is_forgotten;
     // Who retries any other job has not been told of the doubt.
     if job.state == FlowJobState::Uncertain {
         job.cleared_loss = flow.loss.at;

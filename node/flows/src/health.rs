@@ -67,7 +67,7 @@ fn of_job(plan: &FlowPlan, job: &FlowJob, files: u64) -> Fault {
         plan.shown_source(&job.path),
     );
     let (subject, cause) = match stage.as_str() {
-        _ if job.is_forgotten() => (Subject::File, format!("cannot continue with {file}: {reason}")),
+        _ if job.is_forgotten => (Subject::File, format!("cannot continue with {file}: {reason}")),
         "fetch" | "deliver" => (Subject::Target, format!("cannot {stage} {file}: {reason}")),
         _ => (
             Subject::File,
@@ -81,7 +81,7 @@ fn of_job(plan: &FlowPlan, job: &FlowJob, files: u64) -> Fault {
             JobState::Blocked,
             "remove the cause and retry the job, or give it up",
         ),
-        FlowJobState::Uncertain if plan.settings.target().is_none() && job.is_forgotten() => (
+        FlowJobState::Uncertain if plan.settings.target().is_none() && job.is_forgotten => (
             Subject::File,
             JobState::Blocked,
             "look for the results, then retry the job or give it up",

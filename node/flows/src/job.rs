@@ -22,7 +22,6 @@ use uuid::Uuid;
 
 use crate::delivery_state::Delivery;
 use crate::limits::NAMED_RESULTS_MAX;
-use crate::loss::FORGOTTEN;
 
 pub(crate) const JOB_ROW: u8 = b'j';
 pub(crate) const TAKEN_ROW: u8 = b's';
@@ -224,6 +223,9 @@ pub(crate) struct FlowJob {
     /// Time of the loss after which the source has arrived, or a person has decided about the job.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) cleared_loss: Option<i64>,
+    /// True if the job is uncertain only because the node has lost data.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_forgotten: bool,
     /// True if the job has waited for the sender, who may replace or remove the file meanwhile.
     #[serde(skip)]
     pub(crate) has_waited: bool,
@@ -271,19 +273,12 @@ impl FlowJob {
             .is_some_and(|delivery| delivery.has_begun())
     }
 
-    /// Returns true if the job is uncertain only because the node has lost data.
-    pub(crate) fn is_forgotten(&self) -> bool {
-        self.failure
-            .as_ref()
-            .is_some_and(|(_, reason)| reason == FORGOTTEN)
-    }
-
     /// Forgets the failures, for a person who wants further attempts.
     pub(crate) fn restart(&mut self) {
         if let Some(delivery) = &mut self.delivery {
             delivery.may_repeat = self.state == FlowJobState::Uncertain;
         }
-        if self.is_forgotten() {
+        if self.is_forgotten {
             // The results may be among the lost files, and the partner has the only copy then.
             self.is_fetched = false;
         } else {
@@ -296,6 +291,7 @@ impl FlowJob {
     pub(crate) fn forget_failures(&mut self) {
         (self.state, self.attempts, self.needed_room) = (FlowJobState::Waiting, 0, None);
         (self.first_failed_at, self.retry_at, self.failure) = (None, None, None);
+        self.is_forgotten = false;
     }
 }
 

@@ -114,17 +114,26 @@ fn time_row(flow: JobKey, kind: u8, time_ms: i64) -> Result<RowChange, Error> {
     Ok((flow.row(Consumer::Flow, &[kind]), Some(rows::encode(&time_ms)?)))
 }
 
-/// Stores the time of the loss that has stopped a flow, if there is one.
+/// Stores the loss that has stopped a flow, if there is one, with its time.
+///
+/// The flow may be deleted before it has run again, and an equal flow must still learn of the loss.
 pub(crate) async fn store_loss(context: &FlowContext, flow: &Resource) -> Result<(), Error> {
-    let (key, Some(at)) = (JobKey::of(flow), time_in_reason(flow)) else {
+    if !is_stopped_by_loss(flow) {
         return Ok(());
-    };
-    let stored = read_time(context.client.view().as_ref(), key, LOSS_ROW)?;
-    if stored != Some(at) {
-        context
-            .events
-            .write(key.association, vec![time_row(key, LOSS_ROW, at)?])
-            .await?;
+    }
+    let (view, key, mut changes) = (context.client.view(), JobKey::of(flow), Vec::new());
+    if let Some(at) = time_in_reason(flow)
+        && read_time(view.as_ref(), key, LOSS_ROW)? != Some(at)
+    {
+        changes.push(time_row(key, LOSS_ROW, at)?);
+    }
+    if let Some(mut record) = FlowRecord::read(view.as_ref(), key)?.filter(|record| !record.is_lost) {
+        record.is_lost = true;
+        changes.push((FlowRecord::key(key), Some(rows::encode(&record)?)));
+    }
+    drop(view);
+    if !changes.is_empty() {
+        context.events.write(key.association, changes).await?;
     }
     Ok(())
 }

@@ -94,7 +94,7 @@ fn value_of(view: &dyn View, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> 
 /// Returns the sentence about a failed job: the file, the step, the reason, and what to do.
 pub(crate) fn message(source: &str, job: &FlowJob) -> Option<String> {
     let (step, reason) = job.failure.as_ref()?;
-    if job.is_forgotten() {
+    if job.is_forgotten {
         return Some(format!(
             "cannot continue with {source}: {reason}; retry the job only if its results have not arrived"
         ));
@@ -457,7 +457,7 @@ impl<'a> StoredJob<'a> {
 
     /// Ends the job with the event of a decision. Its source stays, and is not taken again.
     pub(crate) async fn give_up(mut self, mut event: Vec<u8>) -> Result<(), Interruption> {
-        let is_forgotten = self.job.is_forgotten();
+        let is_forgotten = std::mem::take(&mut self.job.is_forgotten);
         // The partner sends a lost file again, perhaps with the same time.
         let is_lost = self.job.state == FlowJobState::Uncertain
             && !is_forgotten
