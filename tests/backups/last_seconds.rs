@@ -1,24 +1,27 @@
 //! Restores at which a mirror is ahead of the last round, or behind it.
 
 use filegrid_harness::{Server, poll, poll_eq};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::bucket::Bucket;
 use super::kit::{RecoveryKit, SETTINGS};
 use super::requests::{
-    archive, create, download, lost, pause, put, rename, wait_until_mirrored, wait_until_saved,
+    archive, assert_present, create, download, get, items, lost, pause, put, rename, send,
+    wait_until_mirrored, wait_until_saved,
 };
 
-/// Starts a node whose directories `/bucket` and `/mirror` have mirrors of these modes.
+const BOTH_MODES: &[&str] = &["bucket", "mirror"];
+
+/// Starts a node with a mirror of each mode, whose directory is named after the mode.
 ///
 /// Returns their target too.
-fn mirrored_node(bucket: &Bucket, paths: &[&str]) -> (Server, String) {
+fn mirrored_node(bucket: &Bucket, paths: &[&str], modes: &[&str]) -> (Server, String) {
     let mut node = Server::start_with(&SETTINGS);
     node.allow_log("backup");
     node.allow_log("mirror");
     put(&node, paths);
     let target = create(&node, "/targets", &bucket.target());
-    for mode in ["bucket", "mirror"] {
+    for mode in modes {
         let mirror = json!({"path": format!("/{mode}"), "prefix": mode, "mode": mode, "target": target});
         create(&node, "/mirrors", &mirror);
     }
@@ -39,15 +42,27 @@ fn files_that_a_bucket_mirror_has_renamed_after_the_last_round_return_once() {
     assert_renamed_files_return_once("bucket", 60);
 }
 
+fn refresh_bucket_mirror(node: &Server) {
+    let mirrors = items(node, "/mirrors");
+    let mirror = mirrors.iter().find(|mirror| mirror["mode"] == "bucket").unwrap();
+    let route = format!("/mirrors/{}", mirror["id"].as_str().unwrap());
+    send(node, "POST", &format!("{route}/refresh"), &Value::Null);
+    poll(|| get(node, &route)["status"]["refreshedAt"] != mirror["status"]["refreshedAt"]);
+}
+
 fn assert_renamed_files_return_once(mode: &str, wait_s: u64) {
     let (bucket, paths) = (
         Bucket::start(),
         ["a", "below/a"].map(|name| format!("/{mode}/old/{name}")),
     );
-    // A bucket mirror holds its removals back if no known object remains.
-    let (node, target) = mirrored_node(&bucket, &[&paths[0], &paths[1], "/bucket/unmoved"]);
+    let (node, target) = mirrored_node(&bucket, &[&paths[0], &paths[1], "/bucket/unmoved"], BOTH_MODES);
     if mode == "mirror" {
         archive(&node, "/mirror/old/below", &target);
+    } else {
+        // A bucket mirror holds its removals back unless an object of an earlier refresh remains.
+        refresh_bucket_mirror(&node);
+        put(&node, &["/bucket/causes a round"]);
+        wait_until_mirrored(&node);
     }
     wait_until_saved(&node);
     bucket.refuse(|key, _| key.starts_with(".filegrid/state/") || key.starts_with(".filegrid/backups/"));
@@ -87,7 +102,7 @@ fn assert_renamed_files_return_once(mode: &str, wait_s: u64) {
 #[ignore = "takes minutes"]
 fn an_unsent_overwrite_does_not_cost_the_older_object() {
     let (bucket, paths) = (Bucket::start(), ["/bucket/a", "/mirror/a"]);
-    let (node, _) = mirrored_node(&bucket, &paths);
+    let (node, _) = mirrored_node(&bucket, &paths, BOTH_MODES);
     bucket.refuse(|_, body| body == b"unsent");
     paths.iter().for_each(|path| node.put(path, b"unsent"));
     // A round records the new versions.
@@ -114,4 +129,30 @@ fn an_unsent_overwrite_does_not_cost_the_older_object() {
     // Only a bucket mirror serves an object that is older than its lost file.
     assert_eq!(download(&node, &node.token, "/bucket/a"), "/bucket/a");
     poll_eq!(lost(&node), ["/mirror/a"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_second_restore_revives_no_file_that_the_first_one_found_and_a_user_deleted() {
+    let bucket = Bucket::start();
+    let (node, target) = mirrored_node(&bucket, &["/mirror/a"], &["mirror"]);
+    wait_until_saved(&node);
+    bucket.refuse(|key, _| key.starts_with(".filegrid/state/") || key.starts_with(".filegrid/backups/"));
+    put(&node, &["/late/deleted", "/late/kept"]);
+    archive(&node, "/late", &target);
+    let kit = RecoveryKit::new(&node, &bucket);
+    drop(node);
+    bucket.refuse(|_, _| false);
+
+    let node = kit.recover();
+    assert_present(&node, &["/late/deleted", "/late/kept"]);
+    node.call("/api/delete", json!({"Filelist": ["/late/deleted"]}));
+    wait_until_saved(&node);
+    drop(node);
+
+    let node = kit.recover();
+    // The first round follows the search.
+    wait_until_saved(&node);
+    assert_present(&node, &["/late/kept"]);
+    assert_eq!(node.get("/late/deleted").status, 404);
 }

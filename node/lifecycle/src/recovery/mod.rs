@@ -259,7 +259,7 @@ impl Recovery {
         let view = context.client.view();
         let lost = lost_tree(view.as_ref(), association)?;
         let mut requests = search_requests_of(view.as_ref(), association)?;
-        let history = DataHistory::of(view.as_ref(), association, context.logs)?;
+        let mut history = DataHistory::of(view.as_ref(), association, context.logs)?;
         drop(view);
         let loss = lost.as_ref().map(LostTree::period);
         let (mut sources, mut is_incomplete) = (Vec::new(), false);
@@ -272,6 +272,13 @@ impl Recovery {
             source.loss = loss.or(request.copied().flatten());
             source.is_requested = request == Some(&None);
             sources.push(source);
+        }
+        // The files of earlier losses were recovered at their time. Those that have left since must stay away.
+        let losses = sources.iter().filter_map(|source| source.loss);
+        if let Some(since_ms) = losses.map(|loss| loss.known_until_ms).min()
+            && sources.iter().all(|source| !source.is_requested)
+        {
+            history.fill_until(since_ms.max(0).unsigned_abs() * 1000);
         }
         let recovery = TreeRecovery {
             context,
