@@ -116,10 +116,8 @@ pub(super) struct Fence {
 
 impl Fence {
     fn follow(&mut self, registry: &Registry, node: u64) {
-        let is_bucket = |mirror: &Resource| {
-            // The settings are compact JSON. A quote inside a text is escaped, so only the key matches.
-            mirror.settings.contains(r#""mode":"bucket""#) || self.bucket_mirrors.contains(&mirror.id)
-        };
+        let is_bucket =
+            |mirror: &Resource| mirror.is_bucket_mirror() || self.bucket_mirrors.contains(&mirror.id);
         let (fenced, mut old) = (
             fenced_targets(registry, is_bucket),
             std::mem::take(&mut self.targets),

@@ -96,7 +96,7 @@ impl TargetSettings {
 
     /// Refuses a target that cannot protect the installation.
     pub(super) fn check_protection(&self, is_operators: bool) -> Result<(), String> {
-        let reason = match self.kind {
+        let reason = match &self.kind {
             _ if !is_operators => "only a target of the operator can protect the installation",
             TargetKind::Sftp(_) | TargetKind::Ftp(_) | TargetKind::Directory(_) => {
                 "only a bucket can protect the installation; choose the kind s3, azure or gcs"
@@ -106,6 +106,9 @@ impl TargetSettings {
             }
             _ if self.association.is_some() => {
                 "a target that is reserved for one association cannot protect all"
+            }
+            TargetKind::S3(target) if target.checksum == Some(UploadChecksum::None) => {
+                "a backup needs verified uploads; choose another checksum than \"none\""
             }
             TargetKind::S3(_) | TargetKind::Azure(_) | TargetKind::Gcs(_) => return Ok(()),
         };

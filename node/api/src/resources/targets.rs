@@ -77,12 +77,6 @@ impl ResourceSettings for TargetSettings {
         self.check_fields(context.credentials, is_operators)
             .map_err(|text| refusal(text, context.credentials))?;
         check_reservation(self, context)?;
-        // `check_fields` has refused the other causes.
-        if self.protects && self.check_bucket_mode().is_err() {
-            let text =
-                "checksum: a protecting target needs verified uploads; choose another checksum than \"none\"";
-            return Err(Error::BadRequest(text.to_owned()));
-        }
         if let TargetKind::Sftp(target) = &self.kind
             && target.has_host_key_list()
             && context.registry.cluster_version() < Level::V0_5

@@ -1,7 +1,7 @@
 //! Resources: storage targets, mirrors, retention rules, share links, flows, providers and others.
 //!
-//! The registry stores the settings as text, which only nodes interpret, except for [`Resource::reserved_for`] and
-//! [`Resource::protects`].
+//! The registry stores the settings as text, which only nodes interpret, except for a few keys that this file reads.
+//! The text is compact JSON, in which a quote inside a string is escaped, so a search finds only the key itself.
 
 use filegrid_tree::AssociationId;
 use serde::{Deserialize, Serialize};
@@ -136,6 +136,12 @@ impl Resource {
             && self.association.is_nil()
             && self.settings.contains("\"protects\":true")
             && self.reserved_for().is_none()
+    }
+
+    /// Returns true for a mirror with the mode `bucket`.
+    #[must_use]
+    pub fn is_bucket_mirror(&self) -> bool {
+        self.kind == ResourceKind::Mirror && self.settings.contains(r#""mode":"bucket""#)
     }
 
     /// Returns true if an association owns the resource, or the operator offers it to that association.
