@@ -98,13 +98,16 @@ fn check(config: &Config, options: &Restore) -> Result<(), String> {
         directory.map_err(|error| format!("cannot create a temporary directory: {error}; set TMPDIR"))?;
     remove_on_signal(directory.path().to_owned())
         .map_err(|error| format!("cannot handle signals: {error}"))?;
-    let mut restored = restore_to(config, options, &directory.path().join("first"))?;
+    let data = directory.path().join("data");
+    let mut restored = restore_to(config, options, &data)?;
     let mut overdue = overdue_files(&restored);
     // A living installation moves and deletes objects before its next round says so.
     if !overdue.is_empty() {
         eprintln!("Some objects are missing. Waiting for the next round, which may explain that...");
         new_runtime()?.block_on(async { tokio::time::sleep(NEXT_ROUND).await });
-        restored = restore_to(config, options, &directory.path().join("second"))?;
+        std::fs::remove_dir_all(&data)
+            .map_err(|error| format!("cannot remove {}: {error}", data.display()))?;
+        restored = restore_to(config, options, &data)?;
         overdue = &overdue & &overdue_files(&restored);
     }
     print_report(&restored);
