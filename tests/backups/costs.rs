@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 use super::bucket::Bucket;
 use super::kit::{RecoveryKit, SETTINGS};
 use super::requests::{
-    archive, assert_present, create, create_tenant, download, get, lost, pause, protect, put, rename, send,
-    undelete, wait_until_mirrored, wait_until_saved,
+    archive, assert_present, create, create_tenant, download, get, lost, pause, protect, put, put_many,
+    rename, send, undelete, wait_until_mirrored, wait_until_saved,
 };
 
 #[test]
@@ -112,4 +112,25 @@ fn each_content_is_uploaded_once_and_comes_back() {
     undelete(&node, "/mirrored/deleted");
     assert_present(&node, &["/mirrored/deleted"]);
     assert_eq!(lost(&node), [""; 0]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_change_of_the_registry_does_not_send_a_large_tree_again() {
+    let (bucket, node) = (Bucket::start(), Server::start());
+    for batch in 0..6 {
+        put_many(&node, &format!("{batch}{}", "n".repeat(240)), 1000, b"");
+    }
+    protect(&node, &bucket);
+    let backups = || bucket.store.keys(".filegrid/backups/");
+    let before = backups();
+    let tenant = create_tenant(&node, &json!({"name": "later"}));
+    wait_until_saved(&node);
+    // A backup of the member would follow within two seconds, or ten times the duration of the last one.
+    pause(10);
+    assert_eq!(backups(), before);
+
+    let kit = RecoveryKit::new(&node, &bucket);
+    drop(node);
+    kit.recover().login(&tenant);
 }

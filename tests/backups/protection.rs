@@ -1,14 +1,15 @@
 //! How an operator protects an installation, and learns that backups have ended.
 
+use std::collections::BTreeSet;
 use std::process::Command;
 
 use filegrid_harness::process::{assert_success, run};
-use filegrid_harness::{Server, built_programs, poll, poll_for};
+use filegrid_harness::{Patience, Server, built_programs, poll, poll_for};
 use serde_json::{Value, json};
 
 use super::bucket::Bucket;
 use super::kit::SETTINGS;
-use super::requests::{create, entries, get, items, protect, put, send, wait_until_saved};
+use super::requests::{create, entries, get, items, protect, put, put_many, send, wait_until_saved};
 
 const CREDENTIALS: [(&str, &str); 2] = [("AWS_ACCESS_KEY_ID", "id"), ("AWS_SECRET_ACCESS_KEY", "secret")];
 
@@ -201,4 +202,50 @@ fn a_second_association_does_not_end_backups_silently() {
         "{text}"
     );
     assert!(items(&node, "/jobs").iter().all(|job| job["kind"] != "backup"));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_served_bucket_that_nobody_can_write_leaves_the_backups_current() {
+    let (bucket, served, mut node) = (Bucket::start(), Bucket::start(), Server::start_with(&SETTINGS));
+    node.allow_log("backup");
+    served.store.insert("a", b"/served/a").unwrap();
+    served.refuse(|_, _| true);
+    let target = create(&node, "/targets", &served.target());
+    create(
+        &node,
+        "/mirrors",
+        &json!({"path": "/served", "mode": "bucket", "target": target}),
+    );
+    wait_for_text(&node, "/admin/jobs", r#""kind":"backup""#);
+    protect(&node, &bucket);
+    assert!(
+        items(&node, "/admin/jobs")
+            .iter()
+            .all(|job| job["kind"] != "backup" || job["state"] == "working")
+    );
+}
+
+#[test]
+#[ignore = "slow"]
+fn many_refused_contents_hold_up_no_other_file_and_are_copied_later() {
+    let (bucket, mut node) = (Bucket::start(), Server::start());
+    node.allow_log("backup");
+    protect(&node, &bucket);
+    bucket.refuse(|_, body| body == b"refused");
+    for batch in ["a", "b"] {
+        put_many(&node, batch, 700, b"refused");
+    }
+    Patience::CLUSTER.poll(|| match BTreeSet::from_iter(bucket.uploads_of("refused")).len() {
+        1400 => Ok(()),
+        tried => Err(tried),
+    });
+    put(&node, &["/later"]);
+    poll(|| !bucket.uploads_of("/later").is_empty());
+    assert_eq!(get(&node, "/admin/backups")["isProtected"], false);
+
+    bucket.refuse(|_, _| false);
+    wait_until_saved(&node);
+    let contents = format!("{}/.filegrid/contents/", node.association());
+    assert_eq!(bucket.store.count_objects(&contents), 1401);
 }

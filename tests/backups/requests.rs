@@ -105,6 +105,14 @@ pub(crate) fn put(node: &Server, paths: &[&str]) {
     }
 }
 
+/// Uploads files with one content in one request. Their names begin with `prefix`.
+pub(crate) fn put_many(node: &Server, prefix: &str, count: usize, content: &[u8]) {
+    let names: Vec<_> = (0..count).map(|number| format!("{prefix}{number}")).collect();
+    let files: Vec<_> = names.iter().map(|name| ("f", name.as_str(), content)).collect();
+    let reply = node.upload(&files, None);
+    assert_eq!(reply.status, 200, "{}", reply.text());
+}
+
 pub(crate) fn rename(node: &Server, from: &str, to: &str) {
     node.call("/api/move", json!({"Movelist": [{"from": from, "to": to}]}));
 }

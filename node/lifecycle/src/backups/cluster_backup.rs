@@ -19,7 +19,6 @@ use filegrid_auth::SecretBox;
 use filegrid_base::{clock, uring};
 use filegrid_common::backoff::Backoff;
 use filegrid_common::calendar;
-use filegrid_common::registry::RegistryPosition;
 use filegrid_meta::backup::{applied_entries, write_store};
 use filegrid_meta::cluster_state::MetadataStore;
 use filegrid_targets::{OpenTarget, TargetError};
@@ -55,6 +54,10 @@ const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(5), Duration::fr
 const PAUSE_FACTOR: u32 = 10;
 /// Longest such pause.
 const PAUSE_MAX: Duration = Duration::from_secs(600);
+/// Size up to which a backup follows each change of the registry, although rounds save that change too.
+///
+/// Even a login changes the registry, and must not send a large tree again.
+const SMALL_MAX_BYTES: u64 = 1 << 20;
 /// Shortest and longest interval of backups while only files change.
 const INTERVAL_MIN_S: u64 = 3600;
 const INTERVAL_MAX_S: u64 = 86_400;
@@ -81,7 +84,6 @@ pub(crate) struct Manifest {
 
 /// Last backup at a target since the start of its job.
 struct Written {
-    registry: RegistryPosition,
     /// Number of entries that the member had applied.
     entries: u64,
     /// Time of the next backup if only files have changed.
@@ -90,14 +92,15 @@ struct Written {
 
 impl Backup<'_> {
     /// Writes backups while something changes.
-    pub(super) async fn write_member_backups(&self) -> Infallible {
+    pub(super) async fn write_member_backups(&self, has_rounds: bool) -> Infallible {
+        self.note_waiting(Part::Member);
         let (mut written, mut backoff, mut pause) = (None, RETRY_BACKOFF, Duration::ZERO);
         loop {
             sleep(pause.max(CHECK_INTERVAL)).await;
-            pause = match self.write_if_due(&mut written).await {
-                Ok(duration) => {
+            pause = match self.write_if_due(&mut written, has_rounds).await {
+                Ok(pause) => {
                     backoff.reset();
-                    (duration * PAUSE_FACTOR).min(PAUSE_MAX)
+                    pause
                 }
                 Err(error) => {
                     tracing::warn!(
@@ -114,15 +117,20 @@ impl Backup<'_> {
 
     /// Writes a backup soon after a change of the registry, which tells a recovery where the files are.
     ///
-    /// Changes of files wait longer, since their objects tell them too. Returns the time that it took.
-    async fn write_if_due(&self, written: &mut Option<Written>) -> Result<Duration, Failure> {
+    /// Changes of files wait longer, since their objects tell them too. Returns the pause that must follow.
+    async fn write_if_due(
+        &self,
+        written: &mut Option<Written>,
+        has_rounds: bool,
+    ) -> Result<Duration, Failure> {
         let context = self.context;
         let Some(store) = context.cluster.member_store() else {
             return Ok(Duration::ZERO);
         };
-        let (registry, entries) = (context.registrar.current().position(), applied_entries(store)?);
+        let (registry, entries) = (context.registrar.current(), applied_entries(store)?);
         let is_due = |last: &Written| {
-            last.registry != registry || (last.entries != entries && last.next <= Instant::now())
+            !self.job.status().is_current(Part::Member, &registry)
+                || (last.entries != entries && last.next <= Instant::now())
         };
         // A backup claims to know everything up to its time. A second recovery would not search the lost period.
         if !written.as_ref().is_none_or(is_due) || !lost_trees(context.client.view().as_ref())?.is_empty() {
@@ -140,14 +148,24 @@ impl Backup<'_> {
             .await?
             .map_or(0, |written| written.size);
         tracing::info!(target = %target.id, bytes, "wrote an encrypted cluster backup to a storage target");
+        self.job.status().member_registry =
+            Some(registry.position()).filter(|_| !has_rounds || bytes <= SMALL_MAX_BYTES);
         self.note_saved(Part::Member, begun);
         *written = Some(Written {
-            registry,
             entries,
             next: Instant::now() + interval(bytes),
         });
-        Ok(clock::monotonic() - begun)
+        Ok(pause_after(bytes, clock::monotonic() - begun))
     }
+}
+
+/// Returns the pause after a backup of a size and a duration.
+///
+/// A small one may have waited for a fence or a busy store, which the next one does not.
+fn pause_after(bytes: u64, duration: Duration) -> Duration {
+    (duration * PAUSE_FACTOR)
+        .min(Duration::from_secs(bytes / BYTES_PER_S))
+        .min(PAUSE_MAX)
 }
 
 /// Returns the interval after a backup of this size.
@@ -293,6 +311,15 @@ mod tests {
         assert_eq!(interval(1000), Duration::from_secs(INTERVAL_MIN_S));
         assert_eq!(interval(BYTES_PER_S * 7200), Duration::from_secs(7200));
         assert_eq!(interval(u64::MAX), Duration::from_secs(INTERVAL_MAX_S));
+    }
+
+    #[test]
+    fn only_a_large_and_slow_backup_delays_the_next_one() {
+        let pause_s = |bytes, seconds| pause_after(bytes, Duration::from_secs(seconds)).as_secs();
+        assert_eq!(
+            [pause_s(20_000, 60), pause_s(1 << 30, 3), pause_s(1 << 30, 90)],
+            [0, 30, 600]
+        );
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Copies the contents of an association's files to a protecting target, and deletes unneeded ones.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
@@ -27,8 +27,8 @@ use crate::upload::{FileToUpload, TransferError, upload};
 const CHANGES_INTERVAL: Duration = Duration::from_millis(250);
 /// Uploads in flight, and deletes.
 const REQUESTS_MAX_COUNT: usize = 64;
-/// Files that are known to lack their objects. Beyond, the search waits.
-const WANTED_MAX_COUNT: usize = 1000;
+/// Failed files that are retried. A later search finds the further ones again.
+const FAILED_MAX_COUNT: usize = 1000;
 /// Parts of a large file that are sent at a time.
 const PARTS_COUNT: usize = 4;
 /// Longest interval between two inventories.
@@ -56,11 +56,15 @@ struct Copier<'a> {
     mirrors_at: Instant,
     /// Contents that are queued, being sent, or have failed, each with the time since which it waits.
     wanted: BTreeMap<ContentId, i64>,
+    /// The same, the oldest first.
+    by_age: BTreeSet<(i64, ContentId)>,
     queue: VecDeque<LocalFile>,
     uploads: FuturesUnordered<Upload<'a>>,
     failed: Vec<LocalFile>,
     /// Last error of each file that has failed, until its upload succeeds.
     errors: BTreeMap<ContentId, String>,
+    /// True if further files have failed, and are not among those.
+    has_dropped: bool,
     retry_at: Instant,
     /// True if the whole target has failed, so that all files wait for `retry_at`.
     is_paused: bool,
@@ -146,10 +150,12 @@ impl<'a> Copier<'a> {
             revisions: Vec::new(),
             mirrors_at: now,
             wanted: BTreeMap::new(),
+            by_age: BTreeSet::new(),
             queue: VecDeque::new(),
             uploads: FuturesUnordered::new(),
             failed: Vec::new(),
             errors: BTreeMap::new(),
+            has_dropped: false,
             retry_at: now,
             is_paused: false,
             backoff: RETRY_BACKOFF,
@@ -272,10 +278,10 @@ impl<'a> Copier<'a> {
 
     /// Queues the next files that lack their objects. Returns true if more can follow at once.
     fn search_next(&mut self) -> Result<bool, StoreError> {
-        if self.search.is_over()
-            || self.queue.len() >= REQUESTS_MAX_COUNT
-            || self.wanted.len() >= WANTED_MAX_COUNT
-        {
+        if self.errors.is_empty() && std::mem::take(&mut self.has_dropped) {
+            self.search_all()?;
+        }
+        if self.search.is_over() || self.queue.len() >= REQUESTS_MAX_COUNT {
             return Ok(false);
         }
         for file in self
@@ -285,6 +291,7 @@ impl<'a> Copier<'a> {
             let id = ContentId::of(&file.row);
             if !self.stored.keep(id) && !self.wanted.contains_key(&id) {
                 self.wanted.insert(id, self.searching_since);
+                self.by_age.insert((self.searching_since, id));
                 self.queue.push_back(file);
             }
         }
@@ -322,12 +329,17 @@ impl<'a> Copier<'a> {
                     self.retry_at = clock::monotonic() + self.backoff.next_delay();
                 }
                 self.is_paused |= matches!(&error, TransferError::Target(error) if error.is_target_wide);
-                self.errors
-                    .insert(id, format!("cannot copy {}: {error}", file.path));
-                return self.failed.push(file);
+                if self.is_paused || self.errors.len() < FAILED_MAX_COUNT || self.errors.contains_key(&id) {
+                    self.errors
+                        .insert(id, format!("cannot copy {}: {error}", file.path));
+                    return self.failed.push(file);
+                }
+                self.has_dropped = true;
             }
         }
-        self.wanted.remove(&id);
+        if let Some(since) = self.wanted.remove(&id) {
+            self.by_age.remove(&(since, id));
+        }
         self.errors.remove(&id);
         if self.errors.is_empty() {
             self.backoff.reset();
@@ -368,7 +380,14 @@ impl<'a> Copier<'a> {
 
     fn publish(&self, now: Instant) {
         let searching_since = (!self.search.is_over()).then_some(self.searching_since);
-        let Some(since) = self.wanted.values().copied().chain(searching_since).min() else {
+        let Some(since) = self
+            .by_age
+            .first()
+            .map(|(since, _)| *since)
+            .into_iter()
+            .chain(searching_since)
+            .min()
+        else {
             return self.backup.note_saved(Part::Contents, now);
         };
         self.backup.update(Part::Contents, |progress| {

@@ -306,7 +306,7 @@ impl Backup<'_> {
             biased;
             never = async { self.write_rounds(TreeRows::new(self)).await }, if has_rounds => never,
             never = self.write_rounds(RegistryRows::new(self)), if has_rounds && is_node => never,
-            never = self.write_member_backups(), if is_single && is_node => never,
+            never = self.write_member_backups(has_rounds), if is_single && is_node => never,
             never = self.copy_contents(), if protects && !is_node => never,
             never = pending() => never,
         }

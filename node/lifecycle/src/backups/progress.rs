@@ -42,6 +42,8 @@ pub(crate) struct Progress {
     pub(super) parts: BTreeMap<Part, PartProgress>,
     /// Registry of the last round that has begun; `None` makes a round due.
     pub(super) registry: Option<RegistryPosition>,
+    /// Registry of the last backup of the member, if any other one makes a backup due.
+    pub(super) member_registry: Option<RegistryPosition>,
     /// Ends the pause before the next round.
     pub(super) hurry: watch::Sender<()>,
 }
@@ -52,7 +54,13 @@ impl Progress {
         self.parts.get(&part).is_none_or(|progress| {
             progress.waiting_since.is_none()
                 && progress.watch.as_ref().is_none_or(|watch| !watch.is_due())
-                && (part != Part::Registry || self.registry == Some(registry.position()))
+                && match part {
+                    Part::Registry => self.registry == Some(registry.position()),
+                    Part::Member => self
+                        .member_registry
+                        .is_none_or(|saved| saved == registry.position()),
+                    Part::Rows | Part::Contents => true,
+                }
         })
     }
 

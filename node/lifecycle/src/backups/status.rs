@@ -69,39 +69,38 @@ pub struct Unprotected {
 /// Progress of all jobs at one moment.
 #[derive(Default)]
 struct Survey {
-    /// Each target, with the time since which it fails.
-    targets: BTreeMap<Uuid, (BackupTarget, Option<i64>)>,
+    targets: BTreeMap<Uuid, SurveyedTarget>,
     /// Jobs that have begun, each with the reason why it would not serve a restore.
     gaps: BTreeMap<JobKey, Option<String>>,
+}
+
+#[derive(Default)]
+struct SurveyedTarget {
+    shown: BackupTarget,
+    failing_since: Option<i64>,
     has_work: bool,
 }
 
 impl Survey {
     fn take(supervisor: &Supervisor<BackupKind>, destinations: &Destinations, registry: &Registry) -> Self {
         let (mut survey, now_ms) = (Self::default(), clock::now_ms());
-        for (id, destination) in &destinations.targets {
-            let (name, protects) = (destination.name.clone(), destination.protects);
-            survey.targets.insert(
-                *id,
-                (
-                    BackupTarget {
-                        id: *id,
-                        name,
-                        protects,
-                        ..BackupTarget::default()
-                    },
-                    None,
-                ),
-            );
+        for (&id, destination) in &destinations.targets {
+            let shown = &mut survey.targets.entry(id).or_default().shown;
+            (shown.id, shown.name, shown.protects) = (id, destination.name.clone(), destination.protects);
         }
         for job in supervisor.jobs() {
-            let Some((target, failing_since)) = survey.targets.get_mut(&job.key.id) else {
+            let Some(SurveyedTarget {
+                shown: target,
+                failing_since,
+                has_work,
+            }) = survey.targets.get_mut(&job.key.id)
+            else {
                 continue;
             };
             let (may_run, status) = (job.may_run(), job.status());
-            survey.has_work |= status.parts.is_empty() || !may_run;
+            *has_work |= status.parts.is_empty() || !may_run;
             for (part, progress) in &status.parts {
-                survey.has_work |= !status.is_current(*part, registry);
+                *has_work |= !status.is_current(*part, registry);
                 let is_late = progress
                     .waiting_since
                     .is_some_and(|since| now_ms - since > LATE_MS);
@@ -131,8 +130,18 @@ impl Survey {
     fn last_backup_at(&self) -> Option<i64> {
         self.targets
             .values()
-            .filter_map(|(target, _)| target.last_backup_at)
+            .filter_map(|target| target.shown.last_backup_at)
             .max()
+    }
+
+    /// Returns the targets that have to work.
+    ///
+    /// A mirror may serve a bucket that nobody can write, which is no fault while another target takes the backups.
+    fn expected(&self) -> impl Iterator<Item = &SurveyedTarget> {
+        let has_one = self.targets.values().any(|target| target.shown.error.is_none());
+        self.targets.values().filter(move |SurveyedTarget { shown, .. }| {
+            !has_one || shown.error.is_none() || shown.protects || shown.last_backup_at.is_some()
+        })
     }
 
     /// Returns the reason why a target would not bring back an association.
@@ -180,12 +189,12 @@ pub(super) fn status_of(supervisor: &Supervisor<BackupKind>) -> BackupStatus {
         .collect();
     BackupStatus {
         last_backup_at: survey.last_backup_at(),
-        is_current: !survey.has_work
+        is_current: survey.expected().all(|target| !target.has_work)
             && !survey.gaps.is_empty()
             && destinations.registry == Some(registry.position()),
         is_superseded: is_superseded(AssociationId::NIL)
             || unprotected.iter().any(|own| is_superseded(own.association)),
-        targets: survey.targets.into_values().map(|(target, _)| target).collect(),
+        targets: survey.targets.into_values().map(|target| target.shown).collect(),
         unprotected,
     }
 }
@@ -245,17 +254,19 @@ pub(super) fn health_of(supervisor: &Supervisor<BackupKind>) -> JobHealth {
         let remedy = "protect the installation in the console, or with filegridctl protect";
         faults.push(Fault::new(Subject::Job, JobState::Stopped, cause, remedy));
     }
-    let has_one = survey.targets.values().any(|(target, _)| target.error.is_none());
-    for (target, since) in survey.targets.values() {
-        // A mirror may serve a bucket that nobody can write.
-        let is_expected = !has_one || target.protects || target.last_backup_at.is_some();
-        if let Some(error) = target.error.as_ref().filter(|_| is_expected) {
+    for SurveyedTarget {
+        shown: target,
+        failing_since,
+        ..
+    } in survey.expected()
+    {
+        if let Some(error) = &target.error {
             let cause = format!("cannot write to the target {:?}: {error}", target.name);
             let remedy = "remove the cause, or protect the installation with another bucket";
             faults.push(Fault {
                 id: Some(target.id),
                 stage: Some("write".to_owned()),
-                since: *since,
+                since: *failing_since,
                 ..Fault::new(Subject::Target, JobState::Failing, cause, remedy)
             });
         }
