@@ -1,4 +1,5 @@
 // Breaks each kind of job. Arguments: URLs of the REST API and the console, and the operator's token.
+// ENDPOINT is the URL of a store.
 
 import { connect, createServer } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -134,5 +135,19 @@ await withBrowser(async (browser) => {
     "overview on a phone": await customer.open(PHONE),
     console: await openOverview(browser, adminUrl, operatorToken),
   };
+  const bucket = { kind: "s3", endpoint: process.env.ENDPOINT, bucket: "files" };
+  const keys = { accessKeyId: "id", secretAccessKey: "secret" };
+  let mirror;
+  const lackingBackup = {
+    name: "a mirror without a backup",
+    cause: async () => {
+      mirror = await post("/mirrors", { path: "/empty", target, prefix: "empty" });
+    },
+    texts: ["Backup", "no target may receive it", "filegridctl protect"],
+    repair: () => send("POST", `${adminUrl}/admin/backups/protect`, operatorToken, { ...bucket, ...keys }),
+  };
+  // Backups concern only the operator.
+  await checkFaults({ console: pages.console }, [lackingBackup]);
+  await send("DELETE", `${url}/mirrors/${mirror.id}`, token);
   await checkFaults(pages, faults);
 });

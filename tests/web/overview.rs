@@ -5,6 +5,7 @@ use filegrid_harness::machine::WallClock;
 use filegrid_harness::process::{assert_success, run};
 use filegrid_harness::{Server, built_programs, ports};
 
+use super::console::start_store;
 use super::{script, url};
 
 #[test]
@@ -23,16 +24,17 @@ fn a_few_actions_lead_from_the_first_start_to_an_encrypted_delivery() {
 #[test]
 #[ignore = "needs node, chromium-headless-shell, npm:playwright-core, npm:axe-core"]
 fn the_first_page_names_the_fault_and_remedy_of_each_kind_of_job() {
+    let (endpoint, _objects) = start_store();
     let mut server = Server::start_with(&[
         ("target_networks", "127.0.0.0/8"),
         ("webhook_networks", "127.0.0.0/8"),
     ]);
     // The script breaks these jobs.
-    for kind in ["flow", "mirror", "webhook", "retention", "target"] {
+    for kind in ["flow", "mirror", "webhook", "retention", "target", "backup"] {
         server.allow_log(kind);
     }
     let mut node = script("faults_of_jobs.mjs");
-    assert_success(&run(node.args([
+    assert_success(&run(node.env("ENDPOINT", endpoint).args([
         &url(&server, "http"),
         &url(&server, "admin"),
         server.operator_token(),
