@@ -359,6 +359,15 @@ impl Mirror {
         ));
     }
 
+    /// Returns true if an object may have an outside change that no file has yet.
+    ///
+    /// An ordinary mirror would overwrite it, also after a step has failed.
+    fn has_open_outside_change(&self) -> bool {
+        let can_write = self.progress.bucket.refusal.is_none();
+        let is_open = |file: &MissingFile| file.attempts == 0 || (can_write && !file.is_lost);
+        self.missing.iter().any(|file| file.is_outside && is_open(file))
+    }
+
     /// Requests some evicted files that have left the directory, such as copies.
     ///
     /// After a change of the mode it requests all evicted files, and ends the mode once there is none.
@@ -420,10 +429,7 @@ impl Mirror {
             }
             let may_end = is_ending
                 && files.is_empty()
-                && !mirror
-                    .missing
-                    .iter()
-                    .any(|file| file.is_outside && file.attempts == 0)
+                && !mirror.has_open_outside_change()
                 && !mirror.progress.is_listing
                 && mirror.progress.conflicts == 0
                 && mirror.next_paths(HELD, None)?.is_empty();

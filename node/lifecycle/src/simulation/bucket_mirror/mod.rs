@@ -25,8 +25,8 @@ fn the_first_seeds_lose_and_revive_nothing() {
 #[test]
 #[ignore = "slow"]
 fn nothing_is_lost_or_revived() {
-    // In the last two seeds a refresh stands still for a day, and a reader outlasts the mode.
-    play_all(seeds(30).chain([180, 507]), |seed| drop(play(seed)));
+    // In the last seeds a refresh stands still for a day, a recovery fails as the mode ends, and a reader outlasts it.
+    play_all(seeds(30).chain([180, 390, 507]), |seed| drop(play(seed)));
 }
 
 #[test]
