@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 use super::bucket::Bucket;
 use super::kit::{RecoveryKit, SETTINGS};
 use super::requests::{
-    assert_present, create, create_delivery, deliver, get, pause, protect, put, send, undelete,
-    wait_until_mirrored, wait_until_saved,
+    assert_present, create, create_delivery, deliver, entries, get, items, pause, protect, put, send,
+    undelete, wait_until_mirrored, wait_until_saved,
 };
 
 const FILES: [&str; 3] = ["/plain", "/bucket/a", "/mirror/a"];
@@ -187,5 +187,38 @@ fn the_old_machine_reclaims_its_buckets() {
     assert_present(
         &site.kit.start(site.kit.restore(&[]), &["--passive"]),
         &["/reclaimed", "/bucket/reclaimed"],
+    );
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_rehearsal_builds_an_archive_of_objects_that_nobody_has_read() {
+    let site = Site::start();
+    site.served
+        .store
+        .insert("foreign", b"content of another program")
+        .unwrap();
+    for mirror in items(&site.node, "/mirrors")
+        .iter()
+        .filter(|mirror| mirror["mode"] == "bucket")
+    {
+        send(
+            &site.node,
+            "POST",
+            &format!("/mirrors/{}/refresh", mirror["id"].as_str().unwrap()),
+            &Value::Null,
+        );
+    }
+    poll(|| entries(&site.node, "/bucket").len() == 2);
+    wait_until_saved(&site.node);
+    let passive = site.kit.start(site.kit.restore(&[]), &["--passive"]);
+    let id = passive.call("/api/download/prepare", json!({"Filelist": ["/bucket"]}))["rslt"].take();
+    let route = format!("/api/download/multi?id={}", id.as_str().unwrap());
+    let archive = passive.ask(&passive.token, "GET", &route, &Value::Null);
+    assert_eq!(archive.status, 200, "{}", archive.text());
+    let has = |part: &[u8]| archive.body.windows(part.len()).any(|window| window == part);
+    assert!(
+        has(b"content of another program")
+            && has(&crc32fast::hash(b"content of another program").to_le_bytes())
     );
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use filegrid_tree::{AssociationId, Extent, FileContent, FileRow, Row, TreeError, TreePath, View, lookup};
+use futures::TryStreamExt as _;
 
 use super::committer::read_row;
 use super::file_reader::{FileReader, Located};
@@ -231,6 +232,32 @@ impl Store {
         if let Some(object) = self.0.shared.remote.open(association, row) {
             object.request(None);
         }
+    }
+
+    /// Reads a file at its storage target, and returns its CRC32.
+    ///
+    /// Returns `None` unless the node is passive. Any other node gets the CRC32 by [`Self::request_content`].
+    ///
+    /// # Errors
+    ///
+    /// If the object cannot be read.
+    pub async fn read_crc32(
+        &self,
+        association: AssociationId,
+        row: &FileRow,
+    ) -> Result<Option<u32>, StoreError> {
+        let targets = self.0.shared.remote.targets()?;
+        let Some(remote) = row.remote().filter(|_| !targets.can_fetch()) else {
+            return Ok(None);
+        };
+        let (mut chunks, mut hasher) = (
+            targets.read(association, remote, 0..row.size, row.size),
+            crc32fast::Hasher::new(),
+        );
+        while let Some(chunk) = chunks.try_next().await? {
+            hasher.update(&chunk);
+        }
+        Ok(Some(hasher.finalize()))
     }
 
     /// Checks that a file can be a part of a ZIP archive.

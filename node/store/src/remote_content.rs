@@ -49,6 +49,11 @@ pub trait RemoteStore: Send + Sync {
         decided: Option<oneshot::Sender<()>>,
     );
 
+    /// Returns false on a passive node, which brings no content back.
+    fn can_fetch(&self) -> bool {
+        true
+    }
+
     /// Checks that an object is readable, as far as that is known. Must not wait.
     ///
     /// # Errors

@@ -265,6 +265,10 @@ impl RemoteStore for TargetReader {
         stream
     }
 
+    fn can_fetch(&self) -> bool {
+        !self.targets.is_read_only
+    }
+
     fn note_access(
         &self,
         association: AssociationId,

@@ -51,6 +51,9 @@ impl UserFiles {
             if row.has_crc32() {
                 return Ok(row.crc32);
             }
+            if let Some(crc32) = self.store().read_crc32(self.association(), &row).await? {
+                return Ok(crc32);
+            }
             if clock::monotonic() >= deadline {
                 return Err(not_ready("some files have not arrived from their bucket yet"));
             }
