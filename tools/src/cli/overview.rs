@@ -78,8 +78,9 @@ pub(super) fn list_jobs(client: &AdminClient) -> Result<CommandOutput, String> {
         } else {
             format!(" ({id}) of {association}")
         };
-        let since = time_at(job, "/health/failingSince").unwrap_or_default();
-        format!("{kind} {description}{owner}: {state} since {since}\n    {cause}\n    {remedy}\n")
+        let since =
+            time_at(job, "/health/failingSince").map_or_else(String::new, |time| format!(" since {time}"));
+        format!("{kind} {description}{owner}: {state}{since}\n    {cause}\n    {remedy}\n")
     };
     let all_is_well = "all jobs work";
     let mut output = output(&client.get("/admin/jobs")?, "jobs", line, all_is_well);

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use filegrid_base::error::Error;
 use filegrid_common::backoff::Backoff;
+use filegrid_jobs::Job;
 use filegrid_store::{RemoteFile, RemoteFileScan};
 use filegrid_tree::AssociationId;
 use tokio::time::{Instant, sleep};
@@ -44,11 +45,12 @@ struct Fetch {
 /// `has_searched` is set at the end of each search.
 pub(super) async fn fetch_contents(
     recovery: &Recovery,
-    association: AssociationId,
+    job: &Job<Recovery>,
     has_searched: &Cell<bool>,
 ) -> Infallible {
-    let mut active: Option<Fetch> = None;
+    let (association, mut active) = (job.key.association, None::<Fetch>);
     loop {
+        job.status().is_fetched = active.as_ref().is_some_and(|fetch| fetch.found_before.is_none());
         if recovery.recovering.lock().contains(&association) {
             active.get_or_insert_with(|| Fetch::new(association));
         } else {

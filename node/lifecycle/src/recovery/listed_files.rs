@@ -246,7 +246,7 @@ impl TreeRecovery<'_> {
                     .version
                     .unwrap_or(crc32fast::hash(candidate.key.as_bytes()).into());
                 (file.path, file.replaces_below) = (source.lost_and_found(number), 0);
-            } else if source.mirror.is_some() {
+            } else if source.proves_move(&object) {
                 self.note_later(&file);
             }
             // A lost file with this version was moved here.

@@ -252,7 +252,9 @@ impl TreeRecovery<'_> {
         // A mirror with the known file outweighs a guess. The other one then lists its object as a conflict.
         if let Some((object, location)) = later.or(undated.filter(|_| same.is_none())) {
             let file = file_of(&object, path.clone(), location);
-            self.note_later(&file);
+            if self.sources.iter().any(|source| source.proves_move(&object)) {
+                self.note_later(&file);
+            }
             return Some(file);
         }
         if same.is_none() && row.size > 0 && !row.is_remote() {

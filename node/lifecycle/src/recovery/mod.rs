@@ -95,6 +95,8 @@ pub(crate) struct Findings {
     has_losses: bool,
     /// True until a search has found all of them. The job may be dropped before.
     is_unsearched: bool,
+    /// True if the last look has found no file whose content is only at a mirror.
+    is_fetched: bool,
 }
 
 /// Result of a search.
@@ -156,7 +158,12 @@ impl JobKind for Recovery {
     type Status = Findings;
 
     fn health(supervisor: &Supervisor<Self>, key: JobKey) -> Result<JobHealth, Error> {
-        if !supervisor.kind.recovering.lock().contains(&key.association) {
+        // The index keeps its entries for a while after their files are back.
+        let is_fetched = supervisor
+            .jobs_of(key.association)
+            .iter()
+            .any(|job| job.status().is_fetched);
+        if is_fetched || !supervisor.kind.recovering.lock().contains(&key.association) {
             return Ok(JobHealth::default());
         }
         let cause = "the contents of some lost files are still only at their mirrors";
@@ -182,7 +189,7 @@ impl JobKind for Recovery {
             biased;
             () = stopped => Ok(()),
             never = recovery.recover_files(job, &wake, &has_searched) => match never {},
-            never = contents::fetch_contents(recovery, job.key.association, &has_searched) => match never {},
+            never = contents::fetch_contents(recovery, job, &has_searched) => match never {},
         }
     }
 }

@@ -131,10 +131,13 @@ impl Oracle {
         };
         let objects = mirrored(state, places, path);
         let has_versions = newer.is_empty() && objects.iter().all(|(address, _)| has_metadata(address));
-        newer
-            .iter()
-            .filter(|version| ms_of(**version) >= known_ms)
-            .any(is_archived)
+        // Without metadata, the older file looks like an earlier version that its mirror has not replaced yet.
+        let is_undated = objects.iter().any(|(address, _)| !has_metadata(address));
+        (is_undated && !newer.is_empty())
+            || newer
+                .iter()
+                .filter(|version| ms_of(**version) >= known_ms)
+                .any(is_archived)
             || (!has_versions && objects.iter().any(|(_, object)| object.bytes != file.bytes))
     }
 
@@ -283,6 +286,8 @@ impl Oracle {
                     );
                 }
             }
+            // Restored settings can read the key of an object as another path, and so move its file there.
+            lost.is_in_cluster &= !(is_remapped && files.values().any(is_back));
             // It is back under an earlier name or in the bin, where the other rules protect it.
             lost.is_at_target &= !files.values().any(is_back) && !bin.contains(bytes);
             let is_destroyed = lost.is_at_target && !is_anywhere(&state, bytes);
