@@ -19,19 +19,45 @@ pub(super) struct BackupUpload<'a> {
     /// ID of the upload, once the first part is complete.
     id: Option<MultipartId>,
     parts: Vec<PartId>,
+    /// True from a failed beginning of the parts until one succeeds, also in a later upload.
+    is_refused: &'a mut bool,
 }
 
 impl<'a> BackupUpload<'a> {
-    pub(super) fn new(target: &'a OpenTarget, location: Path) -> Self {
+    /// Begins an upload. If the last one was refused its parts, asks for them before anything is encoded.
+    ///
+    /// A bucket that nobody can write would otherwise cost a whole part for each attempt.
+    pub(super) async fn begin(
+        target: &'a OpenTarget,
+        location: Path,
+        is_refused: &'a mut bool,
+    ) -> Result<Self, TargetError> {
         let part_bytes = target.part_bytes(BACKUP_MAX_BYTES);
-        Self {
+        let mut upload = Self {
             target,
             location,
             part_bytes: usize::try_from(part_bytes).unwrap_or(usize::MAX),
             buffer: BytesMut::new(),
             id: None,
             parts: Vec::new(),
+            is_refused,
+        };
+        if *upload.is_refused {
+            upload.begin_parts().await?;
         }
+        Ok(upload)
+    }
+
+    async fn begin_parts(&mut self) -> Result<MultipartId, TargetError> {
+        let mut options = PutMultipartOptions::default();
+        options.extensions.insert(PartSize(self.part_bytes as u64));
+        let created = self
+            .target
+            .parts
+            .create_multipart_opts(&self.location, options)
+            .await;
+        *self.is_refused = created.is_err();
+        Ok(self.id.insert(created?).clone())
     }
 
     /// Adds the next bytes, and uploads the parts that are complete.
@@ -46,17 +72,14 @@ impl<'a> BackupUpload<'a> {
     }
 
     async fn put(&mut self, part: Bytes) -> Result<(), TargetError> {
-        let (parts, location) = (&self.target.parts, &self.location);
-        let id = match &self.id {
+        let id = match self.id.clone() {
             Some(id) => id,
-            None => {
-                let mut options = PutMultipartOptions::default();
-                options.extensions.insert(PartSize(self.part_bytes as u64));
-                let id = parts.create_multipart_opts(location, options).await?;
-                &*self.id.insert(id)
-            }
+            None => self.begin_parts().await?,
         };
-        let stored = parts.put_part(location, id, self.parts.len(), part.into());
+        let stored = self
+            .target
+            .parts
+            .put_part(&self.location, &id, self.parts.len(), part.into());
         self.parts.push(stored.await?);
         Ok(())
     }

@@ -95,9 +95,10 @@ impl Backup<'_> {
     pub(super) async fn write_member_backups(&self, has_rounds: bool) -> Infallible {
         self.note_waiting(Part::Member);
         let (mut written, mut backoff, mut pause) = (None, RETRY_BACKOFF, Duration::ZERO);
+        let mut is_refused = false;
         loop {
             sleep(pause.max(CHECK_INTERVAL)).await;
-            pause = match self.write_if_due(&mut written, has_rounds).await {
+            pause = match self.write_if_due(&mut written, has_rounds, &mut is_refused).await {
                 Ok(pause) => {
                     backoff.reset();
                     pause
@@ -122,6 +123,7 @@ impl Backup<'_> {
         &self,
         written: &mut Option<Written>,
         has_rounds: bool,
+        is_refused: &mut bool,
     ) -> Result<Duration, Failure> {
         let context = self.context;
         let Some(store) = context.cluster.member_store() else {
@@ -143,7 +145,7 @@ impl Backup<'_> {
         jobs.retain(|job| job.key.id == self.target.id);
         self.kind.wait_for_rounds(&jobs, ROUNDS_TIMEOUT).await;
         let (target, begun) = (self.open_target()?, clock::monotonic());
-        write_backup(context, store, &target).await?;
+        write_backup(context, store, &target, is_refused).await?;
         let bytes = remove_old(&target, context.node)
             .await?
             .map_or(0, |written| written.size);
@@ -225,6 +227,7 @@ async fn write_backup(
     context: &LifecycleContext,
     store: &Arc<MetadataStore>,
     target: &OpenTarget,
+    is_refused: &mut bool,
 ) -> Result<(), String> {
     let node = context.node;
     let start = store.producer(node, 0).map(|producer| producer.start.number);
@@ -243,15 +246,17 @@ async fn write_backup(
     let earlier = list_backups(target, node).await.unwrap_or_default();
     let last_ms = earlier.last().and_then(|last| taken_ms(&last.location));
     let name = calendar::in_seconds(clock::now_ms().max(last_ms.map_or(0, |last_ms| last_ms + 1000)));
+    let location = ObjectPath::parse(format!("{DIRECTORY}/{node:016x}/{name}{EXTENSION}"));
+    let location = location.map_err(|error| error.to_string())?;
+    let failed = |error: TargetError| error.to_string();
+    let mut upload = BackupUpload::begin(target, location, is_refused)
+        .await
+        .map_err(failed)?;
     let (sender, mut sealed) = mpsc::channel(2);
     let (store, registrar) = (Arc::clone(store), Arc::clone(&context.registrar));
     let writer = uring::spawn_blocking(move || {
         write_sealed(&store, registrar.secrets(), &manifest, ChannelWriter(sender))
     });
-    let location = ObjectPath::parse(format!("{DIRECTORY}/{node:016x}/{name}{EXTENSION}"));
-    let location = location.map_err(|error| error.to_string())?;
-    let mut upload = BackupUpload::new(target, location);
-    let failed = |error: TargetError| error.to_string();
     while let Some(bytes) = sealed.recv().await {
         if let Err(error) = upload.add(bytes).await {
             upload.abort().await;

@@ -28,6 +28,7 @@ mod status;
 pub(crate) mod stored_contents;
 mod tree_rows;
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::pending;
 use std::sync::{Arc, OnceLock, Weak};
@@ -65,6 +66,8 @@ const TICK: Duration = Duration::from_secs(5);
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));
 /// Time that a stop waits for the last round.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time for which objects stay that only the last round needs, while further rounds fail.
+const OUTAGE_MAX_MS: i64 = 86_400_000;
 /// Rounds that are written at a time, in all and to one target. Each may hold a part of 8 MiB.
 const ROUNDS_LIMIT: Limit = Limit::Fixed {
     all: 48,
@@ -88,10 +91,14 @@ pub struct Backups(Arc<Supervisor<BackupKind>>);
 pub(crate) struct SavedRounds(OnceLock<Weak<Supervisor<BackupKind>>>);
 
 impl SavedRounds {
-    /// Returns true unless rounds that do not fail lack changes from before a moment. Hurries those.
+    /// Returns true unless rounds lack changes from before a moment. Hurries those.
     pub(crate) fn flush(&self, association: AssociationId, moment: Instant) -> bool {
         let supervisor = self.0.get().and_then(Weak::upgrade);
-        supervisor.is_none_or(|supervisor| supervisor.kind.flush(&supervisor.jobs_of(association), moment))
+        supervisor.is_none_or(|supervisor| {
+            supervisor
+                .kind
+                .flush(&supervisor.jobs_of(association), moment, OUTAGE_MAX_MS)
+        })
     }
 }
 
@@ -103,6 +110,7 @@ impl Backups {
             start_number,
             keys: OnceLock::new(),
             destinations: watch::Sender::default(),
+            emptied: watch::Sender::default(),
             rounds: Turns::new(ROUNDS_LIMIT),
             uploads: Turns::new(UPLOADS_LIMIT),
         });
@@ -179,6 +187,8 @@ pub(crate) struct BackupKind {
     start_number: u32,
     keys: OnceLock<ServerKeys>,
     destinations: watch::Sender<Destinations>,
+    /// How often each target has lost objects. Its jobs then begin again, and so write all that is missing.
+    emptied: watch::Sender<BTreeMap<Uuid, u64>>,
     rounds: Arc<Turns>,
     uploads: Arc<Turns>,
 }
@@ -194,10 +204,10 @@ impl BackupKind {
     }
 
     /// See [`Progress::flush`].
-    fn flush(&self, jobs: &[Arc<Job<Self>>], moment: Instant) -> bool {
+    fn flush(&self, jobs: &[Arc<Job<Self>>], moment: Instant, patience_ms: i64) -> bool {
         let registry = self.context.registrar.current();
         jobs.iter()
-            .filter(|job| !job.status().flush(moment, &registry))
+            .filter(|job| !job.status().flush(moment, &registry, patience_ms))
             .count()
             == 0
     }
@@ -206,7 +216,7 @@ impl BackupKind {
     async fn wait_for_rounds(&self, jobs: &[Arc<Job<Self>>], limit: Duration) {
         let moment = clock::monotonic();
         let flushed = async {
-            while !self.flush(jobs, moment) {
+            while !self.flush(jobs, moment, 0) {
                 sleep(POLL / 10).await;
             }
         };
@@ -236,7 +246,12 @@ impl JobKind for BackupKind {
         let (kind, id) = (&supervisor.kind, target.id);
         let mut destinations = kind.destinations.subscribe();
         let destination = destinations.borrow().targets.get(&id).cloned();
-        *job.status() = Progress::default();
+        let mut emptied = kind.emptied.subscribe();
+        let emptied_count = emptied.borrow().get(&id).copied();
+        *job.status() = Progress {
+            protects: target.protects(),
+            ..Progress::default()
+        };
         let backup = Backup {
             supervisor,
             kind,
@@ -255,6 +270,7 @@ impl JobKind for BackupKind {
             biased;
             () = stopped => {}
             _ = destinations.wait_for(|all| all.targets.get(&id) != destination.as_ref()) => {}
+            _ = emptied.wait_for(|all| all.get(&id).copied() != emptied_count) => {}
             never = Box::pin(backup.write(destination.as_ref())) => match never {},
         }
         Ok(())

@@ -38,6 +38,8 @@ pub(super) struct PartProgress {
 /// Status of a job.
 #[derive(Default)]
 pub(crate) struct Progress {
+    /// True if the target protects the installation.
+    pub(super) protects: bool,
     /// Empty until the job runs.
     pub(super) parts: BTreeMap<Part, PartProgress>,
     /// Registry of the last round that has begun; `None` makes a round due.
@@ -70,11 +72,18 @@ impl Progress {
         saved.is_some_and(|(until, _)| until > moment) || self.is_current(part, registry)
     }
 
-    /// Returns true if the rounds have all changes up to a moment, or fail. Otherwise hurries them.
-    pub(super) fn flush(&self, moment: Instant, registry: &Registry) -> bool {
+    /// Returns true if the rounds have all changes up to a moment, or are given up. Otherwise hurries them.
+    ///
+    /// Failing rounds are given up after `patience_ms`, and at once if no restore would read this target.
+    pub(super) fn flush(&self, moment: Instant, registry: &Registry, patience_ms: i64) -> bool {
+        let is_given_up = |part: &PartProgress| {
+            let is_over = part
+                .waiting_since
+                .is_none_or(|since| clock::now_ms() - since >= patience_ms);
+            part.error.is_some() && (is_over || !(self.protects || part.saved.is_some()))
+        };
         let is_flushed = [Part::Registry, Part::Rows].into_iter().all(|part| {
-            self.has_saved(part, moment, registry)
-                || self.parts.get(&part).is_some_and(|part| part.error.is_some())
+            self.has_saved(part, moment, registry) || self.parts.get(&part).is_some_and(is_given_up)
         });
         if !is_flushed {
             self.hurry.send_replace(());

@@ -21,7 +21,7 @@ use super::{Backup, Failure, RETRY_BACKOFF};
 const GATHER_TIME: Duration = Duration::from_secs(2);
 /// Interval at which the target is asked if it still has the series.
 const CHECK_INTERVAL: Duration = Duration::from_secs(300);
-/// The same while nothing changes.
+/// The same while nothing changes. The registry keeps the shorter one, so that an emptied bucket is noticed.
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(3600);
 /// Bytes that a round counts for at least, because a restore needs a request for each.
 const ROUND_MIN_BYTES: u64 = 16 << 10;
@@ -65,11 +65,12 @@ impl Backup<'_> {
     /// Writes rounds while rows change.
     pub(super) async fn write_rounds<S: RowSource>(&self, mut source: S) -> Infallible {
         let (mut open, mut backoff, mut hurry) = (None, RETRY_BACKOFF, self.job.status().hurry.subscribe());
+        let mut is_refused = false;
         loop {
             let begun = Instant::now();
             hurry.mark_unchanged();
             // The failed request may still arrive, so its series takes no further round.
-            let mut series = match self.write_round(&mut source, open.take()).await {
+            let mut series = match self.write_round(&mut source, open.take(), &mut is_refused).await {
                 Ok(series) => series,
                 Err(error) => {
                     self.note_failure(S::PART, &error);
@@ -96,11 +97,12 @@ impl Backup<'_> {
             let has_changed = timeout_at(Instant::now() + super::TICK, source.wait_for_change())
                 .await
                 .is_ok();
+            let is_idle = !has_changed && !matches!(series.next.stream, Stream::Registry(_));
             if series.checked_at.elapsed()
-                >= if has_changed {
-                    CHECK_INTERVAL
-                } else {
+                >= if is_idle {
                     IDLE_CHECK_INTERVAL
+                } else {
+                    CHECK_INTERVAL
                 }
             {
                 series.checked_at = Instant::now();
@@ -119,6 +121,14 @@ impl Backup<'_> {
         let target = self.open_target()?;
         let mut earlier = list_rounds(&target, Some(next.stream)).await?;
         let names = earlier.split_off(&RoundName { number: 0, ..next });
+        // A later series of another writer may have removed this one, which is no loss.
+        if names.iter().all(|name| name.number > 0) {
+            let id = self.target.id;
+            tracing::warn!(target = %id, "objects of the backup have vanished from their bucket; writing them again");
+            self.kind
+                .emptied
+                .send_modify(|counts| *counts.entry(id).or_default() += 1);
+        }
         let own = (0..next.number).map(|number| RoundName { number, ..next });
         let is_whole = names.into_iter().eq(own);
         if is_whole {
@@ -133,6 +143,7 @@ impl Backup<'_> {
         &self,
         source: &mut S,
         open: Option<OpenSeries>,
+        is_refused: &mut bool,
     ) -> Result<OpenSeries, Failure> {
         self.note_waiting(S::PART);
         let (context, target, mut earlier) = (self.context, self.open_target()?, BTreeSet::new());
@@ -166,7 +177,7 @@ impl Backup<'_> {
         };
         let edits = source.take(name.number == 0, &mut header).await?;
         let writer = RoundWriter::begin(context.registrar.secrets(), &name, &header)?;
-        let mut upload = BackupUpload::new(&target, name.location());
+        let mut upload = BackupUpload::begin(&target, name.location(), is_refused).await?;
         let bytes = match send(&mut upload, writer, edits).await {
             Ok(bytes) => upload.finish().await.map(|()| bytes)?,
             Err(error) => {

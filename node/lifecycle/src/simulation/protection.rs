@@ -192,3 +192,30 @@ fn play(seed: u64, trace: Trace) {
 fn a_protecting_target_keeps_exactly_the_needed_contents() {
     play_all(seeds(4), |seed| drop(traced(seed, |trace| play(seed, trace))));
 }
+
+#[test]
+fn an_idle_installation_fills_an_emptied_bucket_again() {
+    traced(0, |trace| {
+        Installation::new(0, trace).live(async |world, node| {
+            world.upload(node, FILES[0]).await;
+            create_target(node, true).await;
+            let directories = |world: &Installation| {
+                let state = world.buckets.state();
+                let keys = state
+                    .below(HOST)
+                    .map(|(key, _)| key.splitn(4, '/').take(3).collect::<Vec<_>>().join("/"));
+                keys.collect::<BTreeSet<_>>()
+            };
+            for seconds in [11; 3] {
+                world.skip(seconds).await;
+            }
+            let before = directories(world);
+            world.buckets.state().objects.clear();
+            for seconds in [300, 11, 11, 11] {
+                world.skip(seconds).await;
+            }
+            assert_eq!(directories(world), before);
+            assert_eq!(world.saved_contents(), needed_contents(node));
+        });
+    });
+}
