@@ -23,8 +23,6 @@ ROUNDS_PREFIX, BACKUPS_PREFIX = ".filegrid/state/", ".filegrid/backups/"
 CHANGES = 100
 UPLOADS, UPLOAD_BYTES = 10_000, 4096
 TINY_DIVISOR = 200
-# Part of a core below which a node counts as idle.
-IDLE_LOAD = 0.1
 ALONE, WITH_ROUNDS, PROTECTED = CONTENDERS = ("mirror alone", "mirror with rounds", "protection alone")
 
 
@@ -36,15 +34,6 @@ def thread_cpu_s(node: BucketNode) -> dict[str, float]:
             times[re.sub(r"[-\d\s]+$", "", (task / "comm").read_text())] += cpu_s_of(task)
     total = node.cpu_s()
     return times | {"ended threads": max(0.0, total - sum(times.values())), "all": total}
-
-
-def wait_until_idle(node: BucketNode) -> None:
-    for _ in range(TIMEOUT_S):
-        before = node.cpu_s()
-        time.sleep(1)
-        if node.cpu_s() - before < IDLE_LOAD:
-            return
-    raise RuntimeError("the node does not become idle")
 
 
 def wait_until_saved(node: BucketNode) -> None:
@@ -71,9 +60,9 @@ def measured_round(table: Table, row: str, node: BucketNode, store: MemoryStore)
     cpu_s, prefixes = node.cpu_s(), {"bytes of rounds": ROUNDS_PREFIX, "bytes of .backup files": BACKUPS_PREFIX}
     before = {name: store.received_below(prefix) for name, prefix in prefixes.items()}
     yield
-    wait_until_idle(node)
+    node.wait_until_idle()
     wait_until_saved(node)
-    wait_until_idle(node)
+    node.wait_until_idle()
     sent = {name: store.received_below(prefix) - before[name] for name, prefix in prefixes.items()}
     table.add(row, {**sent, "CPU, s": node.cpu_s() - cpu_s, "peak MiB": node.take_peak_mib()})
 
@@ -115,7 +104,7 @@ def restore(place: Workplace) -> None:
             before = thread_cpu_s(node)
             node.attach(listing.port)
             threads = {f"{count:,} objects, until current": thread_cpu_s(node)}
-            wait_until_idle(node)
+            node.wait_until_idle()
             show_threads(before, threads | {"until idle": thread_cpu_s(node)})
 
             table = Table(f"{count:,} files")

@@ -34,6 +34,8 @@ CONNECTIONS = 16
 VOLUME_MIB = 400
 TIMEOUT_S = 900
 TINY_DIVISOR = 50
+# Part of a core below which a node counts as idle.
+IDLE_LOAD = 0.1
 # Source files share so many contents, to save space.
 CONTENTS = 7
 
@@ -104,6 +106,14 @@ class BucketNode(Node):
 
     def cpu_s(self) -> float:
         return cpu_s_of(Path(f"/proc/{self.process.pid}"))
+
+    def wait_until_idle(self) -> None:
+        for _ in range(TIMEOUT_S):
+            before = self.cpu_s()
+            time.sleep(1)
+            if self.cpu_s() - before < IDLE_LOAD:
+                return
+        raise RuntimeError("the node does not become idle")
 
     def take_peak_mib(self) -> int:
         """Returns the highest resident memory since the last call."""
@@ -304,7 +314,10 @@ def adopt(site: Site) -> None:
                     status = node.wait_until_current(status["refreshedAt"])
                 if status["objects"] != count:
                     raise RuntimeError(f"the mirror does not have {count} objects: {status}")
-                times = {"time, s": time.monotonic() - begun, "CPU, s": node.cpu_s() - cpu_s}
+                seconds = time.monotonic() - begun
+                # The member and the compaction of the trees may still be at work.
+                node.wait_until_idle()
+                times = {"time, s": seconds, "CPU, s": node.cpu_s() - cpu_s}
                 table.add(
                     f"{count:,}, {work}", times | {"requests": listing.requests, "peak MiB": node.take_peak_mib()}
                 )
