@@ -5,7 +5,9 @@ use serde_json::json;
 
 use super::bucket::Bucket;
 use super::kit::{RecoveryKit, SETTINGS};
-use super::requests::{assert_present, create, lost, protect, put, wait_until_mirrored, wait_until_saved};
+use super::requests::{
+    assert_present, create, items, lost, protect, put, wait_until_mirrored, wait_until_saved,
+};
 
 /// Files of the older series, and of three rounds of the newer one.
 const FILES: [&str; 4] = ["/older", "/full", "/middle", "/last"];
@@ -128,4 +130,57 @@ fn a_backup_of_the_earlier_kind_is_restored_by_its_name_or_without_rounds() {
     for restored in [named, kit.restore(&[])] {
         assert_present(&kit.start(restored, &[]), &["/in/a"]);
     }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_check_fails_for_an_association_without_rounds() {
+    let (bucket, node) = (Bucket::start(), Server::start());
+    put(&node, &["/a"]);
+    protect(&node, &bucket);
+    let (kit, rounds) = (
+        RecoveryKit::new(&node, &bucket),
+        bucket.rounds(node.association()),
+    );
+    drop(node);
+    rounds
+        .iter()
+        .for_each(|round| bucket.store.remove(round).unwrap());
+    assert!(kit.check(1).contains("has no saved state"));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_copy_of_an_emptied_bucket_takes_its_place() {
+    let (bucket, copy, node) = (Bucket::start(), Bucket::start(), Server::start());
+    put(&node, &["/a"]);
+    protect(&node, &bucket);
+    let kit = RecoveryKit::new(&node, &copy);
+    drop(node);
+    for key in bucket.store.keys("") {
+        copy.store
+            .insert(&key, &bucket.store.content(&key).unwrap())
+            .unwrap();
+        bucket.store.remove(&key).unwrap();
+    }
+    let restored = kit.restore(&[]);
+    assert!(
+        restored.text().contains("gives the target the address"),
+        "{}",
+        restored.text()
+    );
+    let node = kit.start(restored, &[]);
+    assert_present(&node, &["/a"]);
+    assert_eq!(
+        items(&node, "/admin/targets")[0]["endpoint"],
+        copy.target()["endpoint"]
+    );
+    poll(|| !copy.claims().is_empty());
+    assert_eq!(bucket.store.keys(""), [""; 0]);
+    node.wait_for_log("the content of all recovered files is on this node again");
+    poll(|| {
+        items(&node, "/admin/jobs")
+            .iter()
+            .all(|job| job["kind"] != "recovery")
+    });
 }

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::bucket::Bucket;
 use super::kit::{RecoveryKit, SETTINGS};
 use super::requests::{
-    archive, assert_present, create, download, get, items, lost, pause, put, rename, send,
+    archive, assert_present, create, download, get, items, lost, pause, protect, put, rename, send, undelete,
     wait_until_mirrored, wait_until_saved,
 };
 
@@ -155,4 +155,58 @@ fn a_second_restore_revives_no_file_that_the_first_one_found_and_a_user_deleted(
     wait_until_saved(&node);
     assert_present(&node, &["/late/kept"]);
     assert_eq!(node.get("/late/deleted").status, 404);
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_saved_version_of_a_file_with_an_unsent_change_returns_in_the_bin() {
+    let (bucket, mut node) = (Bucket::start(), Server::start());
+    node.allow_log("backup");
+    put(&node, &["/in/report", "/moved"]);
+    protect(&node, &bucket);
+    bucket.refuse(|_, body| body.starts_with(b"unsent"));
+    rename(&node, "/moved", "/kept");
+    // Each version gets a round, so that the last saved one is not the one before the lost one.
+    for content in ["unsent", "unsent too"] {
+        let count = bucket.rounds(node.association()).len();
+        node.put("/in/report", content.as_bytes());
+        node.put("/moved", content.as_bytes());
+        poll(|| bucket.rounds(node.association()).len() > count);
+    }
+    let kit = RecoveryKit::new(&node, &bucket);
+    drop(node);
+
+    let node = kit.recover();
+    poll_eq!(lost(&node), ["/in/report", "/moved"]);
+    assert_eq!(items(&node, "/bin").len(), 1);
+    undelete(&node, "/in/report");
+    assert_present(&node, &["/in/report"]);
+    assert_eq!(download(&node, &node.token, "/kept"), "/moved");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_file_that_leaves_a_bucket_mirror_while_rounds_fail_keeps_its_held_object() {
+    let (bucket, served, mut node) = (Bucket::start(), Bucket::start(), Server::start_with(&SETTINGS));
+    node.allow_log("backup");
+    served.store.insert("a", b"/served/a").unwrap();
+    let target = create(&node, "/targets", &served.target());
+    create(
+        &node,
+        "/mirrors",
+        &json!({"path": "/served", "mode": "bucket", "target": target}),
+    );
+    wait_until_mirrored(&node);
+    protect(&node, &bucket);
+    let refusal =
+        |key: &str, _: &[u8]| key.starts_with(".filegrid/state/") || key.starts_with(".filegrid/backups/");
+    bucket.refuse(refusal);
+    served.refuse(refusal);
+    rename(&node, "/served/a", "/a");
+    poll(|| served.store.content("a").is_none() && !bucket.uploads_of("/served/a").is_empty());
+    // The mirror looks at its held objects every three seconds.
+    pause(10);
+    let kit = RecoveryKit::new(&node, &bucket);
+    drop(node);
+    assert_present(&kit.start(kit.restore(&[]), &["--passive"]), &["/served/a"]);
 }

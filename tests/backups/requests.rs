@@ -150,12 +150,14 @@ pub(crate) fn undelete(node: &Server, path: &str) {
     );
 }
 
-/// Returns the paths that are listed as lost.
+/// Returns the paths that are listed as lost, sorted.
 pub(crate) fn lost(node: &Server) -> Vec<Value> {
-    items(node, "/admin/lost")
+    let mut paths: Vec<_> = items(node, "/admin/lost")
         .iter()
         .map(|item| item["path"].clone())
-        .collect()
+        .collect();
+    paths.sort_by_key(Value::to_string);
+    paths
 }
 
 #[track_caller]

@@ -15,14 +15,6 @@ use crate::output::CommandOutput;
 
 /// Time for the node's test of a bucket, which takes up to 75 seconds.
 const TEST_TIMEOUT: Duration = Duration::from_secs(120);
-/// Credentials, each with its kind of target and its variable.
-const CREDENTIALS: [(&str, &str, &str); 5] = [
-    ("s3", "accessKeyId", "AWS_ACCESS_KEY_ID"),
-    ("s3", "secretAccessKey", "AWS_SECRET_ACCESS_KEY"),
-    ("azure", "accountKey", "AZURE_STORAGE_ACCOUNT_KEY"),
-    ("azure", "sasToken", "AZURE_STORAGE_SAS_TOKEN"),
-    ("gcs", "serviceAccountKey", "GOOGLE_SERVICE_ACCOUNT_KEY"),
-];
 
 #[derive(Debug, Args)]
 pub(crate) struct ProtectOptions {
@@ -69,7 +61,7 @@ impl ProtectOptions {
             Ok(_) => return Err("--set needs the URL of a bucket, not the ID of a target".to_owned()),
             Err(_) => {
                 let mut fields = target_url::read_fields(&self.url, &self.set)?;
-                add_credentials(&mut fields)?;
+                target_url::add_credentials(&mut fields)?;
                 (String::new(), fields)
             }
         };
@@ -89,31 +81,6 @@ impl ProtectOptions {
         );
         Ok(CommandOutput::new(text, reply))
     }
-}
-
-/// Adds the credentials from variables that other programs use too, unless the fields contain some.
-fn add_credentials(fields: &mut TargetFields) -> Result<(), String> {
-    if CREDENTIALS
-        .iter()
-        .any(|(_, field, _)| fields.contains_key(*field))
-    {
-        return Ok(());
-    }
-    let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
-    for (kind, field, name) in CREDENTIALS {
-        if fields.get("kind").is_some_and(|own| own == kind)
-            && let Some(value) = variable(name)
-        {
-            fields.insert(field.to_owned(), value.into());
-        }
-    }
-    if fields.contains_key("accessKeyId") && variable("AWS_SESSION_TOKEN").is_some() {
-        return Err(
-            "cannot store credentials that expire: set a permanent access key, and unset AWS_SESSION_TOKEN"
-                .to_owned(),
-        );
-    }
-    Ok(())
 }
 
 impl BackupsInfo {

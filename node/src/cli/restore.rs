@@ -102,7 +102,13 @@ fn check(config: &Config, options: &Restore) -> Result<(), String> {
     let mut restored = restore_to(config, options, &data)?;
     let mut overdue = overdue_files(&restored);
     // A living installation moves and deletes objects before its next round says so.
-    if !overdue.is_empty() {
+    if !overdue.is_empty()
+        || restored
+            .associations
+            .iter()
+            .flatten()
+            .any(|one| one.taken_ms.is_none())
+    {
         eprintln!("Some objects are missing. Waiting for the next round, which may explain that...");
         new_runtime()?.block_on(async { tokio::time::sleep(NEXT_ROUND).await });
         std::fs::remove_dir_all(&data)
@@ -120,7 +126,7 @@ fn check(config: &Config, options: &Restore) -> Result<(), String> {
             "cannot check the files: only a running node can find them from this kind of backup".to_owned(),
         );
     };
-    let is_incomplete = |one: &RestoredAssociation| one.lacks_rounds || one.unchecked_files > 0;
+    let is_incomplete = |one: &RestoredAssociation| one.taken_ms.is_none() || one.unchecked_files > 0;
     if !overdue.is_empty()
         || !restored.skipped.is_empty()
         || !restored.warnings.is_empty()
@@ -163,8 +169,10 @@ fn restore_to(config: &Config, options: &Restore, data: &Path) -> Result<Restore
         .map(|id| u64::from_str_radix(id, 16).map_err(|_| format!("--node: {id:?} is not the ID of a node")));
     let (node, next_line) = (node.transpose()?, Cell::new(clock::monotonic()));
     new_runtime()?.block_on(async {
+        let fields = target_url::read_fields(&options.from, &options.set)?;
         let options = RestoreOptions {
-            target: &Arc::new(open_target(config, options)?),
+            target: &Arc::new(open_target(config, options, fields.clone())?),
+            credentials: &target_url::storable_credentials(fields),
             secrets_key: &options.secrets_key,
             data,
             node,
@@ -226,11 +234,14 @@ fn describe(association: &RestoredAssociation) -> Vec<String> {
         lines.extend((count > 0).then(|| format!("  {text}: {count}")));
     }
     lines.extend(association.lost_paths.iter().map(|path| format!("    {path}")));
+    let count = association.earlier_versions;
+    lines.extend(
+        (count > 0).then(|| format!("  Such files of which the bin has an earlier version: {count}")),
+    );
     lines
 }
 
-fn open_target(config: &Config, options: &Restore) -> Result<OpenTarget, String> {
-    let fields = target_url::read_fields(&options.from, &options.set)?;
+fn open_target(config: &Config, options: &Restore, fields: TargetFields) -> Result<OpenTarget, String> {
     let (settings, credentials) = parse(fields)?;
     let known = [
         serde_json::to_value(&settings),

@@ -15,6 +15,14 @@ const TYPED_FIELDS: [&str; 5] = [
     "oldAlgorithms",
     "maxBytesPerSecond",
 ];
+/// Credentials, each with its kind of target and its variable.
+const CREDENTIALS: [(&str, &str, &str); 5] = [
+    ("s3", "accessKeyId", "AWS_ACCESS_KEY_ID"),
+    ("s3", "secretAccessKey", "AWS_SECRET_ACCESS_KEY"),
+    ("azure", "accountKey", "AZURE_STORAGE_ACCOUNT_KEY"),
+    ("azure", "sasToken", "AZURE_STORAGE_SAS_TOKEN"),
+    ("gcs", "serviceAccountKey", "GOOGLE_SERVICE_ACCOUNT_KEY"),
+];
 
 /// Fields of a target, as in the route `/targets`.
 pub type TargetFields = BTreeMap<String, Value>;
@@ -38,6 +46,43 @@ pub fn read_fields(url: &str, sets: &[String]) -> Result<TargetFields, String> {
     }
     add_variables(&mut fields, |name| std::env::var(name).ok());
     Ok(fields)
+}
+
+/// Adds the credentials from variables that other programs use too, unless the fields contain some.
+///
+/// # Errors
+///
+/// If these credentials expire.
+pub fn add_credentials(fields: &mut TargetFields) -> Result<(), String> {
+    if CREDENTIALS
+        .iter()
+        .any(|(_, field, _)| fields.contains_key(*field))
+    {
+        return Ok(());
+    }
+    let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
+    for (kind, field, name) in CREDENTIALS {
+        if fields.get("kind").is_some_and(|own| own == kind)
+            && let Some(value) = variable(name)
+        {
+            fields.insert(field.to_owned(), value.into());
+        }
+    }
+    if fields.contains_key("accessKeyId") && variable("AWS_SESSION_TOKEN").is_some() {
+        return Err(
+            "cannot store credentials that expire: set a permanent access key, and unset AWS_SESSION_TOKEN"
+                .to_owned(),
+        );
+    }
+    Ok(())
+}
+
+/// Returns the credentials of a bucket that a node can store: those among its fields, or in the variables.
+#[must_use]
+pub fn storable_credentials(mut fields: TargetFields) -> TargetFields {
+    let is_lasting = add_credentials(&mut fields).is_ok();
+    fields.retain(|name, _| is_lasting && CREDENTIALS.iter().any(|(_, field, _)| field == name));
+    fields
 }
 
 /// Converts the URL of a target to its fields.

@@ -111,6 +111,11 @@ pub fn bin_name(association: AssociationId) -> String {
     root_name(association) + ".bin"
 }
 
+/// Returns the position of the first entry of a change, which has far fewer than fit between two versions.
+pub(crate) fn first_position(version: u64) -> u128 {
+    u128::from(version) << 16
+}
+
 /// Returns the ID of the entry at a position. IDs sort like positions.
 pub(crate) fn entry_id(position: u128) -> String {
     format!("{position:020x}")
@@ -142,6 +147,15 @@ impl Bin {
     pub fn find(view: &dyn View, association: AssociationId) -> Result<Option<Self>, TreeError> {
         let row = read_row(view, ROOTS, &bin_name(association))?;
         Ok(row.as_ref().and_then(Self::of))
+    }
+
+    /// Returns the ID and the row of an entry that a restore adds without a change.
+    ///
+    /// `version` must be unused, and above that of each earlier change.
+    #[must_use]
+    pub fn restored_entry(version: u64, mut row: Row, deletion: &Deletion) -> (String, Row) {
+        row.set_deletion(Some(deletion));
+        (entry_id(first_position(version)), row)
     }
 
     /// Returns the bin with a row; `None` for the row of a file.

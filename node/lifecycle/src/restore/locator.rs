@@ -154,19 +154,8 @@ impl<'a, 'o> Locator<'a, 'o> {
                 _ => {}
             }
         }
-        for target in &self.protecting {
-            is_checked &= self
-                .listings
-                .list(*target, stored_contents::DIRECTORY, &mut |_, _| {})
-                .await;
-            let object = RemoteContent {
-                target: target.into_bytes(),
-                key: ContentId::of(row).key(),
-                etag: None,
-            };
-            if self.listings.has(&object, row.size) {
-                return Ok(Location::Found(object));
-            }
+        if let Some(object) = self.find_protected(row, &mut is_checked).await {
+            return Ok(Location::Found(object));
         }
         if let Some(object) = self.find_elsewhere(content).await? {
             return Ok(Location::Found(object));
@@ -184,6 +173,31 @@ impl<'a, 'o> Locator<'a, 'o> {
             None if is_checked && self.looks_count < LOOKS_MAX_COUNT => Location::Missing(expected),
             None => Location::Unchecked(expected),
         })
+    }
+
+    /// Returns the content of a file at a protecting target. Clears `is_checked` if one cannot be listed.
+    async fn find_protected(&mut self, row: &FileRow, is_checked: &mut bool) -> Option<RemoteContent> {
+        for target in &self.protecting {
+            *is_checked &= self
+                .listings
+                .list(*target, stored_contents::DIRECTORY, &mut |_, _| {})
+                .await;
+            let object = RemoteContent {
+                target: target.into_bytes(),
+                key: ContentId::of(row).key(),
+                etag: None,
+            };
+            if self.listings.has(&object, row.size) {
+                return Some(object);
+            }
+        }
+        None
+    }
+
+    /// Returns the content of a replaced version, unless a file that was searched has that version.
+    pub(super) async fn locate_replaced(&mut self, row: &FileRow) -> Option<RemoteContent> {
+        let object = self.find_protected(row, &mut true).await?;
+        self.versions.insert(row.version).then_some(object)
     }
 
     /// Returns true if the bin should have its contents in a bucket too.

@@ -113,7 +113,7 @@ async fn find_node(target: &OpenTarget) -> Result<u64, String> {
     let mut all = nodes.iter();
     match (all.next(), all.next()) {
         (Some(node), None) => Ok(*node),
-        (Some(_), Some(_)) => Err(several_nodes(nodes.into_iter())),
+        (Some(_), Some(_)) => Err(several_nodes(nodes.into_iter().map(|node| (node, String::new())))),
         (None, _) => Err(format!(
             "the target has no backups below {DIRECTORY}; check the bucket and the prefix of the target"
         )),

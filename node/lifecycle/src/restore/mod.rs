@@ -7,15 +7,19 @@
 //! | `rounds` | the last intact state of the registry and of each association |
 //! | `server`, `tree` | one server from these states; the tree of an association |
 //! | `locator`, `listings` | the object of each file; the objects that exist |
+//! | `earlier_versions` | what remains of a file whose last change is lost |
+//! | `source` | the address of the bucket in the restored registry |
 //! | `member_backup` | the restore of a single server without rounds |
 //! | `new_data` | the directory that becomes `DATA` |
 
+mod earlier_versions;
 mod listings;
 mod locator;
 mod member_backup;
 mod new_data;
 mod rounds;
 mod server;
+mod source;
 mod tree;
 
 use std::collections::BTreeSet;
@@ -25,6 +29,7 @@ use std::sync::Arc;
 
 use filegrid_auth::{RegistryCache, SecretBox};
 use filegrid_common::calendar::rfc3339;
+use filegrid_common::target_url::TargetFields;
 use filegrid_targets::{OpenTarget, Targets};
 use filegrid_tree::AssociationId;
 
@@ -47,6 +52,8 @@ pub type OpenTargets<'a> = &'a dyn Fn(&Arc<RegistryCache>, &Arc<SecretBox>) -> R
 pub struct RestoreOptions<'a> {
     /// Target with the backup.
     pub target: &'a Arc<OpenTarget>,
+    /// Its credentials, which the server stores if its own do not lead there.
+    pub credentials: &'a TargetFields,
     /// File with the secrets key of the lost installation.
     pub secrets_key: &'a Path,
     /// `DATA`, which must be empty or missing.
@@ -99,6 +106,8 @@ pub struct RestoredAssociation {
     pub lost_paths: Vec<String>,
     /// Versions of the files without an object that are too old to be still on their way to the bucket.
     pub overdue: BTreeSet<u64>,
+    /// Number of such lost files of which the bin has received an earlier version.
+    pub earlier_versions: u64,
     /// Number of files in the bin without an object.
     pub lost_bin_files: u64,
 }
@@ -196,8 +205,10 @@ async fn restore_rounds(
     Ok(Some(restored))
 }
 
-fn several_nodes(nodes: impl Iterator<Item = u64>) -> String {
-    let listed: Vec<_> = nodes.map(|node| format!("{node:016x}")).collect();
+fn several_nodes(nodes: impl Iterator<Item = (u64, String)>) -> String {
+    let listed: Vec<_> = nodes
+        .map(|(node, details)| format!("{node:016x}{details}"))
+        .collect();
     format!(
         "the target has backups of several nodes; choose one with --node:\n  {}",
         listed.join("\n  ")

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use filegrid_auth::SecretBox;
+use filegrid_common::calendar::rfc3339;
 use filegrid_common::registry::Registry;
 use filegrid_store::kv::{KvBatch, KvStore};
 use filegrid_store::saved_rows::{take_rows, with_prefix};
@@ -11,6 +12,7 @@ use futures::{StreamExt as _, stream};
 use object_store::ObjectStoreExt as _;
 
 use super::RestoreOptions;
+use super::earlier_versions::keep_replaced;
 use crate::backups::Failure;
 use crate::backups::registry_rows::decode_registry;
 use crate::backups::round::{Edit, Header, Round, RoundName, Stream};
@@ -18,6 +20,8 @@ use crate::backups::series::list_rounds;
 
 /// Rounds that are fetched at a time.
 const FETCHES_MAX_COUNT: usize = 16;
+/// Associations by which a message describes an installation.
+const NAMED_MAX_COUNT: usize = 3;
 /// Time within which the nodes of a cluster save the same registry, by their clocks.
 const SAME_TIME_MS: i64 = 300_000;
 
@@ -78,7 +82,7 @@ impl<'a> RoundReader<'a> {
 
     async fn read_registry(&mut self, node: u64) -> Result<Option<SavedRegistry>, Failure> {
         let mut rows = BTreeMap::new();
-        let mut apply = |edits: Vec<Edit>| {
+        let mut apply = |edits: Vec<Edit>, _| {
             for edit in edits {
                 match edit {
                     Edit::Put(key, value) => drop(rows.insert(key, value)),
@@ -105,11 +109,16 @@ impl<'a> RoundReader<'a> {
         stream: Stream,
         rows: &dyn KvStore,
     ) -> Result<Option<Header>, Failure> {
-        let mut apply = |edits: Vec<Edit>| {
-            let mut batch = KvBatch::default();
+        let mut apply = |edits: Vec<Edit>, is_full: bool| {
+            let (mut batch, before) = (KvBatch::default(), rows.snapshot());
             for edit in edits {
                 match edit {
-                    Edit::Put(key, value) => batch.put(key, value),
+                    Edit::Put(key, value) => {
+                        if !is_full {
+                            keep_replaced(before.as_ref(), &key, &value, &mut batch)?;
+                        }
+                        batch.put(key, value);
+                    }
                     Edit::Delete(key) => batch.delete(key),
                     Edit::Clear(prefix) => {
                         let mut range = with_prefix(prefix);
@@ -127,10 +136,12 @@ impl<'a> RoundReader<'a> {
     }
 
     /// Passes on the newest series whose full round is intact, up to its first round that is not.
+    ///
+    /// `apply` also learns if the edits are those of the full round.
     async fn replay(
         &mut self,
         stream: Stream,
-        apply: &mut dyn FnMut(Vec<Edit>) -> Result<(), Failure>,
+        apply: &mut dyn FnMut(Vec<Edit>, bool) -> Result<(), Failure>,
     ) -> Result<Option<Header>, Failure> {
         let (target, mut header) = (self.options.target, None);
         // Only now: a living installation may have replaced the series since the restore began.
@@ -159,7 +170,7 @@ impl<'a> RoundReader<'a> {
                         name.number + 1,
                         u64::from(last.number) + 1
                     ));
-                    apply(edits)?;
+                    apply(edits, name.number == 0)?;
                 }
                 header = Some(round.header);
             }
@@ -176,6 +187,19 @@ async fn fetch(target: &OpenTarget, name: RoundName) -> Result<Option<bytes::Byt
 }
 
 impl SavedRegistry {
+    /// Returns its node, with what tells a person the installation.
+    fn describe(&self) -> (u64, String) {
+        let names = self
+            .registry
+            .associations()
+            .map(|state| &state.association().name);
+        let names: Vec<_> = names.take(NAMED_MAX_COUNT).collect();
+        (
+            self.header.node,
+            format!(" as of {}, with {names:?}", rfc3339(self.header.taken_ms)),
+        )
+    }
+
     fn has_node(&self, node: u64) -> bool {
         node == self.header.node || self.registry.is_taken_over(node) || self.registry.group(node).is_some()
     }
@@ -197,7 +221,7 @@ fn choose(mut found: Vec<SavedRegistry>, node: Option<u64>) -> Result<Option<Sav
     };
     if node.is_none() && !found.iter().all(|other| other.is_related(&newest)) {
         return Err(super::several_nodes(
-            found.iter().chain([&newest]).map(|saved| saved.header.node),
+            found.iter().chain([&newest]).map(SavedRegistry::describe),
         ));
     }
     // Clocks differ, and revisions begin again when the members are restored.

@@ -12,18 +12,17 @@ use filegrid_meta::cluster_state::Producer;
 use filegrid_store::Consumer;
 use filegrid_store::kv::{FjallStore, KvStore as _};
 use filegrid_store::saved_rows::state_ranges;
-use filegrid_targets::Targets;
 use filegrid_tree::{AssociationId, keys};
 
-use super::listings::{Listings, in_time};
+use super::listings::Listings;
 use super::locator::Locator;
 use super::rounds::{RoundReader, SavedRegistry};
+use super::source::follow_source;
 use super::tree::{NewRows, TreeBuilder};
 use super::{RestoredAssociation, RestoredData};
 use crate::backups::Failure;
 use crate::backups::cluster_backup::Manifest;
 use crate::backups::round::{Header, Stream};
-use crate::backups::series::list_rounds;
 use crate::history::DataHistory;
 use crate::recovery::{LostTree, row_of, unsearched_since};
 
@@ -57,7 +56,7 @@ pub(super) async fn build(
     data: &Path,
 ) -> Result<(RestoredData, Manifest), Failure> {
     let (options, scratch, node) = (reader.options, data.join("rounds"), header.node);
-    let (keeper, registry) = (
+    let (keeper, mut registry) = (
         registry.keeper_of_operators().unwrap_or(node),
         for_one_server(&registry, node),
     );
@@ -69,17 +68,8 @@ pub(super) async fn build(
         header.target,
         source.is_some_and(|target| target.reserved_for().is_none()),
     );
-    let mut warnings = Vec::from_iter(
-        check_source(&targets, &registry, &header)
-            .await
-            .err()
-            .map(|error| {
-                format!(
-                    "The server cannot read this bucket with the settings of its target {}: {error}",
-                    header.target
-                )
-            }),
-    );
+    let mut warnings =
+        Vec::from_iter(follow_source(options, (&targets, secrets), &mut registry, &header).await?);
     let mut builder = ServerBuilder {
         reader,
         registry: &registry,
@@ -175,17 +165,6 @@ fn write_tree_and_member(
     })
 }
 
-/// Checks that the address and the credentials in the registry still lead to the rounds.
-async fn check_source(targets: &Targets, registry: &Registry, header: &Header) -> Result<(), Failure> {
-    let target = registry
-        .resources()
-        .find(|target| target.id == header.target)
-        .ok_or("it does not exist")?;
-    let target = targets.open_to_read(target.association, target.id)?;
-    let rounds = in_time(list_rounds(&target, Some(Stream::Registry(header.node)))).await??;
-    Ok(rounds.first().map(drop).ok_or("they lead to another place")?)
-}
-
 /// Returns a registry without the machines of its cluster, in which one node has all associations.
 fn for_one_server(saved: &Registry, node: u64) -> Registry {
     let mut registry = Registry::default();
@@ -258,6 +237,7 @@ impl ServerBuilder<'_, '_> {
             report: &mut report,
             progress: self.reader.options.progress,
             lost: HashSet::new(),
+            replaced: Vec::new(),
         };
         builder.build(lost.last_event).await?;
         // A sender who repeats the upload of a lost file must not get its stored success.

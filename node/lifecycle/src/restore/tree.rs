@@ -6,8 +6,12 @@ use std::path::Path;
 use filegrid_base::clock;
 use filegrid_store::kv::{FjallStore, KvBatch, KvError, KvStore as _};
 use filegrid_store::saved_rows::{KeyRange, put_entry, roots_of, take_rows};
-use filegrid_tree::{DirId, FileRow, Row, View, bin_name, keys, root_name};
+use filegrid_tree::{
+    Bin, Deletion, DirId, DirRow, Fields, FileRow, Id, Protocol, ROOTS, Row, View, bin_name, keys, root_name,
+};
+use uuid::Uuid;
 
+use super::earlier_versions::versions_of;
 use super::locator::{Location, Locator};
 use super::{Progress, RestoredAssociation};
 use crate::backups::Failure;
@@ -83,6 +87,14 @@ struct Entry {
     row: Row,
 }
 
+/// Lost file with the versions before it.
+pub(super) struct Replaced {
+    path: String,
+    version: u64,
+    /// The newest last.
+    earlier: Vec<FileRow>,
+}
+
 /// Directory of an association beside the others at the top.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Area {
@@ -100,6 +112,8 @@ pub(super) struct TreeBuilder<'a, 'o> {
     pub progress: Progress<'a>,
     /// Paths of the files that the tree lacks.
     pub lost: HashSet<String>,
+    /// Those of them that have replaced other versions.
+    pub replaced: Vec<Replaced>,
 }
 
 impl TreeBuilder<'_, '_> {
@@ -121,7 +135,67 @@ impl TreeBuilder<'_, '_> {
                 }
             }
         }
+        self.keep_earlier_versions().await?;
         self.locator.restore_mirrors(last_event, &self.lost, self.rows)
+    }
+
+    /// Puts the last version that a protecting target has of each lost file into the bin.
+    ///
+    /// At its path, it would pass for the present file.
+    async fn keep_earlier_versions(&mut self) -> Result<(), Failure> {
+        let (mut bin, first_version) = (
+            Bin::find(self.saved, self.report.key)?.map(|bin| bin.directory),
+            clock::now_us(),
+        );
+        for Replaced {
+            path,
+            version,
+            mut earlier,
+        } in std::mem::take(&mut self.replaced)
+        {
+            let mut next_version = version;
+            while let Some(mut file) = earlier.pop() {
+                let replaced_us = std::mem::replace(&mut next_version, file.version);
+                let Some(object) = self.locator.locate_replaced(&file).await else {
+                    continue;
+                };
+                file.extents.clear();
+                file.set_remote(Some(&object));
+                let deletion = Deletion {
+                    time_ms: i64::try_from(replaced_us / 1000)?,
+                    path,
+                    ..Deletion::default()
+                };
+                let directory = match bin {
+                    Some(directory) => directory,
+                    None => *bin.insert(self.create_bin()?),
+                };
+                let version = first_version + self.report.earlier_versions;
+                let (name, row) = Bin::restored_entry(version, Row::File(file), &deletion);
+                self.put(&Entry { directory, name, row })?;
+                self.report.earlier_versions += 1;
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn create_bin(&mut self) -> Result<DirId, KvError> {
+        let (id, now_ms) = (Id(Uuid::new_v4().into_bytes()), clock::now_ms());
+        let row = Row::Dir(DirRow {
+            id,
+            created_at: now_ms,
+            updated_at: None,
+            mtime: now_ms,
+            protocol: Protocol::Api,
+            fields: Fields::default(),
+        });
+        self.put(&Entry {
+            directory: ROOTS,
+            name: bin_name(self.report.key),
+            row,
+        })?;
+        Ok(id)
     }
 
     fn next_entries(&self, range: &mut KeyRange) -> Result<Vec<Entry>, Failure> {
@@ -173,7 +247,14 @@ impl TreeBuilder<'_, '_> {
                 if self.point_at_object(file, &path, area).await? {
                     has_kept = true;
                 } else if area == Area::Tree {
-                    self.rows.lost.push(keys::row(entry.directory, &entry.name));
+                    let key = keys::row(entry.directory, &entry.name);
+                    let earlier = versions_of(self.saved, &key)?;
+                    self.replaced.extend((!earlier.is_empty()).then(|| Replaced {
+                        path: path.clone(),
+                        version: file.version,
+                        earlier,
+                    }));
+                    self.rows.lost.push(key);
                     self.lost.insert(path);
                 } else {
                     has_dropped = true;

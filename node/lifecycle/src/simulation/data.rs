@@ -99,6 +99,7 @@ impl Data {
             .join(format!("restored-{:x}", random.next_u64()));
         let options = RestoreOptions {
             target: &Arc::new(target),
+            credentials: &Default::default(),
             secrets_key: &self.secrets_key(),
             data: &restored,
             node: None,

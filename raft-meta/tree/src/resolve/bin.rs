@@ -11,7 +11,7 @@
 
 use super::Resolver;
 use super::path_limits::limit_of_move;
-use crate::bin::{entry_id, position_of};
+use crate::bin::{entry_id, first_position, position_of};
 use crate::{
     Bin, Deletion, DirId, EventKind, Extent, FileContent, FileRow, Leaving, NewFile, Op, PathSize,
     Precondition, ROOTS, Row, Spare, TreeError, TreePath, bin_name, root_name,
@@ -169,8 +169,7 @@ impl Resolver<'_> {
     /// Returns the directory of the bin, and the position for its next entry.
     fn open_bin(&mut self) -> Result<(DirId, u128), TreeError> {
         let name = bin_name(self.association);
-        // One change has far fewer entries than fit between two versions.
-        let position = u128::from(self.stamp.version) << 16;
+        let position = first_position(self.stamp.version);
         let Some(row) = self.row(ROOTS, &name)? else {
             let id = self.ids.next_id()?;
             return Ok((self.new_dir(ROOTS, &name, id), position));
