@@ -53,6 +53,34 @@ impl TreeRecovery<'_> {
         Ok(())
     }
 
+    /// Returns true if the mirror with the object of `later` has followed its file from a path.
+    ///
+    /// A user can store an object with any version at its own target, so only a mirror of both paths counts.
+    async fn has_seen_move(&self, path: &TreePath, later: &RecoveredFile) -> bool {
+        let witness = self.sources.iter().find_map(|source| {
+            let (mirror, at) = source.mirror.as_ref().zip(later.remote.as_ref())?;
+            let is_its_object =
+                at.target == *mirror.target.as_bytes() && mirror.key_of(later.path.as_str())?.ok()? == at.key;
+            (is_its_object && path.starts_with(&mirror.directory))
+                .then(|| (source, mirror.key_of(path.as_str()), &at.key))
+        });
+        let Some((source, old_key, new_key)) = witness else {
+            return false;
+        };
+        let old = match old_key {
+            Some(Ok(key)) => source.find(&key).await.filter(|old| old.version == later.version),
+            Some(Err(_)) | None => None,
+        };
+        match old {
+            // After a change of the mirror's `path`, it is the other object that is outdated.
+            Some(old) => source
+                .find(new_key)
+                .await
+                .is_some_and(|new| new.modified_ms > old.modified_ms),
+            None => !source.has_failed(),
+        }
+    }
+
     async fn remove_old_path(
         &self,
         path: TreePath,
@@ -62,19 +90,8 @@ impl TreeRecovery<'_> {
         let (client, association) = (&self.context.client, self.association);
         let present = lookup(client.view().as_ref(), association, &later.path).map_err(StoreError::from)?;
         let identity = |row: &FileRow| (row.version, row.size, row.crc32);
-        // A user can store an object with any version at its own target. Only a mirror of both paths has seen a move.
-        let is_witness = self
-            .sources
-            .iter()
-            .filter_map(|source| source.mirror.as_ref())
-            .any(|mirror| {
-                let key = mirror.key_of(later.path.as_str()).and_then(Result::ok);
-                path.starts_with(&mirror.directory)
-                    && later.remote.as_ref().is_some_and(|at| {
-                        at.target == *mirror.target.as_bytes() && key.as_ref() == Some(&at.key)
-                    })
-            });
-        if !is_witness || !matches!(present, Some(Row::File(present)) if identity(&present) == identity(&row))
+        if !matches!(present, Some(Row::File(present)) if identity(&present) == identity(&row))
+            || !self.has_seen_move(&path, later).await
         {
             return Ok(());
         }
