@@ -77,7 +77,7 @@ pub fn add_credentials(fields: &mut TargetFields) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns the credentials of a bucket that a node can store: those among its fields, or in the variables.
+/// Returns a bucket's credentials that a node can store, from its fields or from the variables.
 #[must_use]
 pub fn storable_credentials(mut fields: TargetFields) -> TargetFields {
     let is_lasting = add_credentials(&mut fields).is_ok();

@@ -111,7 +111,7 @@ pub fn bin_name(association: AssociationId) -> String {
     root_name(association) + ".bin"
 }
 
-/// Returns the position of the first entry of a change, which has far fewer than fit between two versions.
+/// Returns the position of a change's first entry. Its others fit before that of the next version.
 pub(crate) fn first_position(version: u64) -> u128 {
     u128::from(version) << 16
 }

@@ -21,7 +21,7 @@ use super::{Backup, Failure, RETRY_BACKOFF};
 const GATHER_TIME: Duration = Duration::from_secs(2);
 /// Interval at which the target is asked if it still has the series.
 const CHECK_INTERVAL: Duration = Duration::from_secs(300);
-/// The same while nothing changes. The registry keeps the shorter one, so that an emptied bucket is noticed.
+/// The same while nothing changes, except for the registry, whose job must notice an emptied bucket.
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(3600);
 /// Bytes that a round counts for at least, because a restore needs a request for each.
 const ROUND_MIN_BYTES: u64 = 16 << 10;

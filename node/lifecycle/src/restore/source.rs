@@ -1,4 +1,4 @@
-//! Lets the restored server use the bucket from which it comes, also if that is a copy or has new credentials.
+//! Lets the restored server use the bucket of the restore, which may be a copy or have new credentials.
 
 use filegrid_auth::{SecretBox, resource_context};
 use filegrid_common::registry::{Registry, Resource, Row, RowChange};

@@ -70,7 +70,7 @@ impl BucketStatus {
         }
     }
 
-    /// Estimates the bytes of a mirror that is stopped, and so measures nothing, from the sizes of its objects.
+    /// Estimates the bytes of a stopped mirror, which measures nothing, from the sizes of its objects.
     pub(in crate::mirrors) fn estimate(&mut self, usage: &Usage, object_bytes: u64) {
         self.unsent_bytes = usage.bytes.saturating_sub(object_bytes).min(usage.local_bytes());
         (self.cached_bytes, self.excluded_bytes) = (usage.local_bytes() - self.unsent_bytes, 0);
