@@ -2,6 +2,14 @@
 """Measures a directory that is stored in a bucket, beside rclone. The part `volume` needs root.
 
 Exits with 1 if an upload is refused, a file differs, or a mirror does not become current.
+
+Needs OpenSSH's `sftp`, and `minio` and `rclone` in target/conda/bin or in PATH. MinIO keeps up to 4 GiB in /dev/shm.
+A proxy counts requests and bytes, and delays each request by 30 ms; the report shows its share of a core. Uploads use
+16 connections or transfers; `volume` uses eight, and repeats no upload. The node has two shards, log segments of 8 MiB,
+a low-water mark of 32 MiB, and no bin.
+
+In `adopt`, a generated listing with 1,000 objects in each directory replaces store and proxy, and refuses all writes.
+The script starts the refresh by disabling and enabling the mirror, which ends the mirror's pause between two listings.
 """
 
 import argparse

@@ -2,6 +2,15 @@
 """Lets cameras write twenty times the size of a small volume, on ext4, XFS and btrfs. Needs root.
 
 Exits with 1 if an upload is refused, a file differs, or the node's split of the disk is more than 5 % off.
+
+Four cameras send pictures of 20 to 400 KB and clips of up to 8 MiB by FTP, and append to logs. Clips are 15 % of the
+uploads, and during every fifth volume 1 %. Each camera deletes random files, so that live files take at most 70 % of
+the usable space: what is free after the first start, less `low_water_mib`. A retention rule deletes the clips five
+times, and the node is killed five times. The association has no bin.
+
+After each kill, the owners of the disk, without "other", are compared with the space that the filesystem reports as
+used. At the end the script downloads and compares all files, and prints the bytes that the volume has written for each
+uploaded byte. `--filesystems ext4 --volumes 4` makes a short run.
 """
 
 import argparse

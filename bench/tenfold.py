@@ -2,6 +2,17 @@
 """Passes the limits of a node tenfold, by the ways that reach them, while the node has 1 GiB of memory.
 
 Exits with 1 unless each request is refused or served, another association is served meanwhile, and the node lives.
+
+Needs paramiko, which tests/runner/install.py installs, and 20 GiB of free disk space. The node has one shard. Its cap
+is a control group without swap, which needs root. Without one, the program fails if the peak exceeds 1 GiB. Version 1
+of control groups does not count the buffers of sockets.
+
+A row has the seconds, the peak of the node's resident memory, the longest wait of another association for an upload and
+a download, and the replies. Ten times a limit often exceeds another one first, which the reason in the row names. A row
+that has not reached ten times its limit in time is marked SHORT. The rows "cost of" pass no limit: each measures the
+memory of one idle connection or one transfer on a new node, and fails above the size in its name.
+
+The program leaves out relaying, storage targets, the operator's API, and the numbers of connections and accounts.
 """
 
 import argparse

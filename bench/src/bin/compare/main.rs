@@ -68,6 +68,9 @@ struct Options {
     #[arg(long, value_name = "FILE", conflicts_with = "write")]
     program: Option<PathBuf>,
     /// Second program filegrid to measure in the same run, such as an older build
+    ///
+    /// Both programs take turns in each round. With --replicas, the baseline keeps two copies, and runs only beside
+    /// filegrid with one and two copies.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["relay", "neighbours"])]
     baseline: Option<PathBuf>,
     /// Measured rounds, after one warm-up round
@@ -90,13 +93,24 @@ struct Options {
     #[arg(long, group = "cluster")]
     replicas: bool,
     /// Measure the latency of one association while another one attacks
+    ///
+    /// One client logs in, uploads and downloads in turn. A cell has the 99th percentile while the other association
+    /// transfers as many bytes in files of 64 KiB, the 99th percentile during the attack, and their ratio.
     #[arg(long)]
     neighbours: bool,
     /// Measure whole programs that copy a tree: filegridctl, rclone, rsync and lftp
     /// Its rows are small, distant-small, mixed and distant-mixed, and --servers selects programs
+    ///
+    /// The programs must be installed. A time runs from the start of a program to its end, and the copy is then
+    /// compared with the source.
     #[arg(long, conflicts_with_all = ["cluster", "neighbours", "write"])]
     clients: bool,
     /// Count the instructions of filegrid for each request, with callgrind
+    ///
+    /// Needs valgrind. The count covers all threads after a warm-up round, until the node is idle, and leaves out the
+    /// kernel. The node runs on epoll, because valgrind stops all threads while one waits for a ring. valgrind hides
+    /// the SHA instructions of the CPU, so SHA-256 has a larger share than in a real node. Threads run one at a time,
+    /// so batches have other sizes too.
     #[arg(long)]
     instructions: bool,
     /// Show the CPU time of the threads of filegrid under large uploads, pictures and small downloads
@@ -106,6 +120,9 @@ struct Options {
     #[arg(long, value_name = "DIRECTORY", requires = "instructions")]
     profiles: Option<PathBuf>,
     /// Measure the memory of filegrid during this many uploads [default: 10000000]
+    ///
+    /// All names differ, and the files fill 1,280 directories. Resident memory includes the program and mapped files;
+    /// anonymous memory does not. The kernel records the peak, so it includes short spikes.
     #[arg(long, value_name = "FILES", num_args = 0..=1, default_missing_value = "10000000")]
     memory: Option<u64>,
     /// Size of the files of --memory
@@ -115,6 +132,9 @@ struct Options {
     #[arg(long)]
     list: bool,
     /// Replace the complete, short or slow-disk run of this machine in bench/results/, and update the pages
+    ///
+    /// A complete run deletes the short run of its machine. The README shows the machine of the newest run, and takes
+    /// each line from the newest run of that machine that has it. It ignores runs on a slow disk.
     #[arg(long, conflicts_with_all = ["rows", "servers", "check", "cluster", "neighbours", "instructions", "memory"])]
     write: bool,
     /// Remark that --write saves with the run, such as the build profile or the commit of the baseline

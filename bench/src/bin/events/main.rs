@@ -49,18 +49,34 @@ use crate::node::Environment;
 use crate::temporary_directory::TemporaryDirectory;
 
 /// Measures webhooks and the change feed.
+///
+/// Latency begins with the reply to an upload; an event that arrives earlier counts as 0. Deliveries go to one webhook
+/// with a backlog of 50,000 events, and to 1,000 webhooks with 50 events each. The node's CPU time for uploads counts
+/// until the last reply, without the deliveries that follow later. Streams are idle for 15 seconds, and their memory
+/// leaves out the kernel's.
 #[derive(Debug, Parser)]
 struct Options {
     /// Measure mirrors
+    ///
+    /// Needs 10 GiB of free disk space. The files are on the node and hashed before the mirror begins. The time ends
+    /// when the S3 server has all objects, over TLS and with verified checksums. CPU is that of the node alone.
     #[arg(long)]
     mirrors: bool,
     /// Measure how the CPU time of pages, previews and purges grows with the number of entries
+    ///
+    /// CPU is that of the node with its metadata member, less what it uses while it is idle. A list counts with all its
+    /// pages, and a purge until the node is idle.
     #[arg(long, conflicts_with = "mirrors")]
     scaling: bool,
     /// Measure a history with this number of events
+    ///
+    /// Twenty API users upload files in forms of ten, each with another checksum, and download each once. They replace
+    /// 20,000 files again and again.
     #[arg(long, num_args = 0..=1, default_missing_value = "10000000", conflicts_with_all = ["mirrors", "scaling"])]
     history: Option<usize>,
     /// Measure flows, with a large file of this size in MiB; needs curl, gpg, zip and unzip
+    ///
+    /// With the default size, three rounds take a quarter of an hour, and need 30 GiB of free disk space.
     #[arg(long, num_args = 0..=1, default_missing_value = "10240")]
     #[arg(conflicts_with_all = ["mirrors", "scaling", "history"])]
     flows: Option<usize>,
