@@ -1,4 +1,8 @@
 //! Flows exchange each file with a real partner exactly once, while node and partner are killed.
+//!
+//! One flow fetches each file, and another one delivers it back. The partner takes each arrival at once. Only a
+//! delivery may become `uncertain`, and only if the partner has not kept its file. The test then decides as a person
+//! would. The long forms have 10,000 files and 200 kills.
 
 use filegrid_harness::Server;
 use filegrid_harness::partner::PartnerKind;

@@ -3,6 +3,10 @@
 //! Each association has a webhook, a mirror and a retention rule. `SEED` chooses the faults, and `FILEGRID_FAULTS`
 //! their number. With a seed that is a multiple of 4 there are three nodes and three replicas, otherwise two. The test
 //! prints the longest time without an answer for each fault. Each fourth fault comes while the associations move.
+//!
+//! The faults are kills, `SIGSTOP`, cut cables, one-way partitions, a deleted `DATA`, a full disk, a failing disk, a
+//! changed byte, and a restart of all members. A fault lasts until the groups answer in spite of it. In the end, files,
+//! events, deliveries and objects must match the history of the requests.
 
 mod audit;
 mod journey;

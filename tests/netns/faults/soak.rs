@@ -1,6 +1,10 @@
 //! An hour of three nodes with all features in use, and a fault each minute.
 //!
 //! No fault ends the node of the third machine, so its figures show what an hour leaves behind.
+//!
+//! Files pass a resumable upload, flows with encryption, a delivery, a copy, an archive, the bin and links, under a
+//! configuration and an expectation. In the end each file must have come through once, and after their deletion no blob
+//! may be left.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -10,7 +14,7 @@ use std::time::Duration;
 use filegrid_harness::{blobs, files_in};
 
 use super::journey::Journey;
-use super::{DURATION, Plan, Stage, now, pause};
+use super::{DURATION, Plan, Stage, now, pause, wait};
 use crate::netns::net::HUB;
 use crate::netns::site::{Machine, Program, Site};
 
@@ -61,12 +65,21 @@ fn report(moment: &str, site: &Site) {
     }
 }
 
+/// Lets a prefix of the bucket protect the installation.
+fn protect(stage: &Stage) {
+    let endpoint = format!("--set=endpoint={}", stage.consumers.endpoint);
+    let keys = ["--set=accessKeyId=id", "--set=secretAccessKey=secret"];
+    let command = ["protect", "s3://files/protection", &endpoint, keys[0], keys[1]];
+    stage.site.operator(&command).unwrap();
+}
+
 #[test]
 #[ignore = "takes minutes; needs curl, loop, mkfs.ext4, netns, scp"]
 fn many_features_survive_an_hour_of_faults() {
     let plan = Plan::new(3, 60, DURATION);
     let mut stage = Stage::new(&plan);
     let (load, net) = (stage.load.clone(), stage.site.net.clone());
+    protect(&stage);
     let journeys: Vec<_> = load
         .customers
         .iter()
@@ -117,6 +130,10 @@ fn many_features_survive_an_hour_of_faults() {
             journey.clear();
         });
     }
+    wait("the backup has everything", || {
+        let status = stage.site.operator(&["backups"]);
+        status.is_some_and(|status| status["isCurrent"] == true)
+    });
     // An archive of a share link keeps its files for ten minutes.
     pause(11 * MINUTE);
     report("idle after", &stage.site);

@@ -2,6 +2,28 @@
 //!
 //! `STEPS` selects steps by the beginnings of their names, as in `STEPS=reboot,renumber`. Without `upgrade` the
 //! machines begin with this version.
+//!
+//! The first two steps always run. `FILEGRID_LAST_VERSION` can name a directory with the programs of the last release.
+//!
+//! | step | work | requests may fail |
+//! |---|---|---|
+//! | `single-server` | One server runs the last release. | no |
+//! | `grow` | The server becomes a cluster of three machines. | yes |
+//! | `upgrade` | Each machine gets this version, and the cluster version is raised. | yes |
+//! | `reboot-…` | Each machine reboots, the second one without a drain. | no |
+//! | `add-and-rebalance` | A fourth machine joins, and gets replicas and an association. | no |
+//! | `replace-first` | The first machine vanishes with its disk, and a new one joins at its address. | yes |
+//! | `renumber` | All machines stop, and start in another network. | yes |
+//! | `shrink-…` | Three machines are removed, one after the other. | no |
+//!
+//! Eighteen clients work on four associations, with short requests, kept-alive connections and slow transfers. They
+//! reach only the balancer, and their accounts accept only their own address.
+//!
+//! Where no request may fail, the servers of this version may log no error, and only the warnings that `logs.rs` lists.
+//! After each step, every confirmed file must exist, and no file may be partial. `filegridctl`, the metrics and the
+//! console must show the true state, without an alarm. These reports are also compared while a machine is down.
+//!
+//! A failure names the step and the client, prints a timeline, and leaves the logs of all servers in `target/tmp`.
 
 mod audit;
 mod balancer;
