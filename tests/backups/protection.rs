@@ -219,11 +219,11 @@ fn a_served_bucket_that_nobody_can_write_leaves_the_backups_current() {
     );
     wait_for_text(&node, "/admin/jobs", r#""kind":"backup""#);
     protect(&node, &bucket);
-    assert!(
+    poll(|| {
         items(&node, "/admin/jobs")
             .iter()
-            .all(|job| job["kind"] != "backup" || job["state"] == "working")
-    );
+            .all(|job| job["kind"] != "backup")
+    });
 }
 
 #[test]

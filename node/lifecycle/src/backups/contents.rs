@@ -59,6 +59,9 @@ struct Copier<'a> {
     /// The same, the oldest first.
     by_age: BTreeSet<(i64, ContentId)>,
     queue: VecDeque<LocalFile>,
+    /// Failed files that are due again. They take turns with the queue, so that neither holds up the other.
+    retries: VecDeque<LocalFile>,
+    is_turn_of_retries: bool,
     uploads: FuturesUnordered<Upload<'a>>,
     failed: Vec<LocalFile>,
     /// Last error of each file that has failed, until its upload succeeds.
@@ -152,6 +155,8 @@ impl<'a> Copier<'a> {
             wanted: BTreeMap::new(),
             by_age: BTreeSet::new(),
             queue: VecDeque::new(),
+            retries: VecDeque::new(),
+            is_turn_of_retries: false,
             uploads: FuturesUnordered::new(),
             failed: Vec::new(),
             errors: BTreeMap::new(),
@@ -300,18 +305,27 @@ impl<'a> Copier<'a> {
 
     fn begin_uploads(&mut self, now: Instant) {
         if self.retry_at <= now {
-            self.queue.extend(self.failed.drain(..));
+            self.retries.extend(self.failed.drain(..));
             self.is_paused = false;
         }
         while !self.is_paused
             && self.uploads.len() < REQUESTS_MAX_COUNT
-            && let Some(file) = self.queue.pop_front()
+            && let Some(file) = self.next_file()
         {
             let backup = self.backup;
             self.uploads.push(Box::pin(async move {
                 let result = backup.upload_content(&file).await;
                 (file, result)
             }));
+        }
+    }
+
+    fn next_file(&mut self) -> Option<LocalFile> {
+        self.is_turn_of_retries = !self.is_turn_of_retries;
+        if self.is_turn_of_retries {
+            self.retries.pop_front().or_else(|| self.queue.pop_front())
+        } else {
+            self.queue.pop_front().or_else(|| self.retries.pop_front())
         }
     }
 
