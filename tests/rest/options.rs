@@ -1,9 +1,10 @@
-//! Tests of the command line and the configuration, compared with README and `--help`.
+//! Tests of the command line and the configuration, compared with the manual and `--help`.
 
 use std::path::Path;
 use std::process::{Command, Output};
 
 use filegrid::config::RawConfig;
+use filegrid_harness::built_programs;
 
 fn run(directory: &Path, variables: &[(&str, &str)], arguments: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_filegrid"));
@@ -14,55 +15,72 @@ fn run(directory: &Path, variables: &[(&str, &str)], arguments: &[&str]) -> Outp
     command.output().unwrap()
 }
 
-fn help() -> String {
-    let output = run(Path::new("."), &[], &["--help"]);
-    assert!(output.status.success());
+/// Returns the `--help` of a program or of one of its commands.
+fn help(program: &Path, command: &[&str]) -> String {
+    let output = Command::new(program)
+        .args(command)
+        .arg("--help")
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{command:?}");
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// Returns the options in a text, except `--help` and `--version`.
-fn options(text: &str) -> Vec<&str> {
-    let mut options: Vec<_> = text
-        .split(|symbol: char| !(symbol.is_ascii_alphanumeric() || symbol == '-'))
-        .filter(|word| word.starts_with("--") && word.len() > 2 && !matches!(*word, "--help" | "--version"))
-        .collect();
-    options.sort_unstable();
-    options.dedup();
-    options
+/// Returns the name and the summary of each command that a text of `--help` lists.
+fn commands(help: &str) -> impl Iterator<Item = (&str, &str)> {
+    help.lines()
+        .skip_while(|line| *line != "Commands:")
+        .skip(1)
+        .take_while(|line| !line.is_empty())
+        .map(|line| line.trim().split_once("  ").unwrap())
+        .filter(|(name, _)| *name != "help")
 }
 
+/// Returns the table of a program's commands, with the links in the last column of the old table.
+fn table_of_commands(program: &Path, old_table: &str) -> String {
+    let row = |(name, summary): (&str, &str)| {
+        let own_help = help(program, &[name]);
+        let subcommands: Vec<_> = commands(&own_help)
+            .map(|(name, _)| format!(" `{name}`"))
+            .collect();
+        let colon = if subcommands.is_empty() { "" } else { ":" };
+        let start = format!("| `{name}`");
+        let old_row = old_table.lines().find(|line| line.starts_with(&start));
+        let links = old_row.and_then(|row| row.rsplit('|').nth(1)).unwrap_or(" ");
+        let (subcommands, summary) = (subcommands.join(","), summary.trim());
+        format!("{start}{colon}{subcommands} | {summary}. |{links}|\n")
+    };
+    let rows: String = commands(&help(program, &[])).map(row).collect();
+    format!("| command | purpose | see |\n|---|---|---|\n{rows}")
+}
+
+/// With `FILEGRID_UPDATE_DOCS=1`, this test rewrites the tables instead of comparing them.
 #[test]
-fn manual_and_help_name_the_same_options() {
-    let manual = include_str!("../../docs/operations/commands.md");
-    let listed = manual.split("Options of a node: ").nth(1).unwrap();
-    let listed = listed.split(';').next().unwrap();
-    let help = help();
-    assert_eq!(options(listed), options(&help));
-    for option in listed.split('`').filter(|word| word.starts_with("--")) {
-        let shown = match option.split_once(' ') {
-            Some((name, value)) => format!("{name} <{value}>"),
-            None => format!("{option} "),
-        };
-        assert!(help.contains(&shown), "{option}");
+fn manual_lists_the_commands_of_the_help() {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/operations/commands.md");
+    let page = std::fs::read_to_string(&path).unwrap();
+    let mut expected = page.clone();
+    for name in ["filegrid", "filegridctl"] {
+        let marker = format!("<!-- commands {name} -->\n");
+        let start = expected.find(&marker).unwrap() + marker.len();
+        let end = start + expected[start..].find("<!-- /commands -->").unwrap();
+        let table = table_of_commands(&built_programs::directory().join(name), &expected[start..end]);
+        expected.replace_range(start..end, &table);
     }
-    let example = manual
-        .split('`')
-        .find(|code| code.starts_with("filegrid add-user --"))
-        .unwrap();
-    let output = run(Path::new("."), &[], &["add-user", "--help"]);
-    let user_help = String::from_utf8(output.stdout).unwrap();
-    assert!(
-        options(example)
-            .iter()
-            .all(|option| options(&user_help).contains(option)),
-        "{user_help}"
-    );
+    if std::env::var_os("FILEGRID_UPDATE_DOCS").is_some_and(|value| value == "1") {
+        std::fs::write(&path, expected).unwrap();
+    } else {
+        assert!(
+            page == expected,
+            "docs/operations/commands.md differs from --help; run this test with FILEGRID_UPDATE_DOCS=1"
+        );
+    }
 }
 
 #[test]
 fn help_tells_the_defaults_of_the_code() {
     let defaults = RawConfig::default();
-    let help = help();
+    let help = help(Path::new(env!("CARGO_BIN_EXE_filegrid")), &[]);
     for (option, default) in [
         ("--data", defaults.data.display().to_string()),
         ("--listen", defaults.listen),

@@ -175,6 +175,7 @@ enum Topic {
     /// Search the history: changes, downloads, logins and refusals, the newest first.
     History(History),
     /// List the webhooks, flows and other jobs that do not work, with cause and remedy.
+    /// Exits with 1 if there is one, or if a node does not reply.
     Jobs,
     /// Show the sums of uploads, downloads and failures.
     Traffic(overview::Traffic),
@@ -337,6 +338,8 @@ enum Session {
 #[derive(Debug, Subcommand)]
 enum Cluster {
     /// Create the certificate authority of a new cluster, and a directory for each member and the operator.
+    ///
+    /// Also creates secrets.key and the configurations. The certificates never expire. No existing file is replaced.
     Init {
         /// Created if missing. Keep it safe: authority.key can create certificates for any role in the cluster.
         directory: PathBuf,
@@ -366,6 +369,8 @@ enum Cluster {
     #[command(subcommand)]
     Set(ClusterSetting),
     /// List changes of nodes that the cluster has rejected, with the reasons.
+    ///
+    /// The list contains the first 1,000 rejected changes of each write-ahead log.
     Rejected,
     /// Add a running member, and make it a voter once it has caught up.
     Add {

@@ -13,6 +13,8 @@ use crate::pending_work::ProgressLines;
 #[derive(Debug, Subcommand)]
 pub(super) enum Node {
     /// List the nodes with their addresses, number of associations, last contact and state.
+    ///
+    /// A node is listed as down after 10 seconds without contact.
     List,
     /// Stop new clients and associations of a node.
     ///
