@@ -2,13 +2,15 @@
 //!
 //! A schema or parameter of `operator.json` with `"x-derived": true` is a merge patch of the one with the same name in
 //! `openapi.json`. Its `x-also-required` extends the list `required`.
+//!
+//! A schema with `"x-described-by": "NewX"` takes the descriptions that its fields lack from the fields of `NewX`.
 
 use std::sync::LazyLock;
 
 use filegrid_base::error::Error;
 use filegrid_base::error_code::ErrorCode;
 use serde::Serializer as _;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::ordered_json::Json;
 use super::parse;
@@ -22,13 +24,14 @@ static CLIENT: LazyLock<Result<Json, String>> = LazyLock::new(|| {
     let mut preview = schemas.entry(&["AccountChange"]).clone();
     preview.remove("required");
     *schemas.entry(&["AccountChangePreview"]) = preview;
-    complete(document, Audience::Client)
+    complete(document, Audience::Client, None)
 });
 
 static OPERATOR: LazyLock<Result<Json, String>> = LazyLock::new(|| {
     let mut document = parse("operator.json", include_str!("operator.json"))?;
-    derive_components(&mut document, CLIENT.as_ref().map_err(String::clone)?)?;
-    complete(document, Audience::Operator)
+    let client = CLIENT.as_ref().map_err(String::clone)?;
+    derive_components(&mut document, client)?;
+    complete(document, Audience::Operator, Some(client))
 });
 
 /// Returns the OpenAPI document of the REST API, for a server with this URL.
@@ -60,12 +63,13 @@ fn write(document: &Json, url: &str) -> Result<Vec<u8>, Error> {
 }
 
 /// Adds the parts that both documents get.
-fn complete(mut document: Json, audience: Audience) -> Result<Json, String> {
+fn complete(mut document: Json, audience: Audience, client: Option<&Json>) -> Result<Json, String> {
     *document.entry(&["info", "version"]) = json!(env!("CARGO_PKG_VERSION")).into();
     let mut shared: Json = parse("shared_schemas.json", include_str!("shared_schemas.json"))?;
     let schemas = document.entry(&["components", "schemas"]);
     shared.fields_mut().append(schemas.fields_mut());
     *schemas = shared;
+    inherit_descriptions(schemas, client)?;
     // An `enum` would make generated clients refuse the codes of later versions.
     let codes = document.entry(&["components", "responses", "Error", "x-codes"]);
     for code in ErrorCode::ALL {
@@ -93,6 +97,34 @@ fn derive_components(document: &mut Json, client: &Json) -> Result<(), String> {
             }
             derived.merge(component.clone());
             *component = derived;
+        }
+    }
+    Ok(())
+}
+
+/// Copies the descriptions of fields into the schemas that have `x-described-by`.
+///
+/// The operator's document prefers the source in the `client` document. Field names ignore case, because the requests
+/// of `/ftpaccounts` capitalize them.
+fn inherit_descriptions(schemas: &mut Json, client: Option<&Json>) -> Result<(), String> {
+    let own = schemas.clone();
+    for (name, schema) in schemas.fields_mut() {
+        let Some(Json::Scalar(Value::String(source))) = schema.remove("x-described-by") else {
+            continue;
+        };
+        let originals = client
+            .and_then(|client| client.get(&["components", "schemas", &source, "properties"]))
+            .or_else(|| own.get(&[&source, "properties"]))
+            .ok_or_else(|| format!("cannot describe {name}: there is no schema {source} with fields"))?;
+        for (field_name, field) in schema.entry(&["properties"]).fields_mut() {
+            let mut originals = originals.fields().iter();
+            if field.get(&["description"]).is_none()
+                && let Some((_, original)) =
+                    originals.find(|(other, _)| other.eq_ignore_ascii_case(field_name))
+                && let Some(description) = original.get(&["description"])
+            {
+                *field.entry(&["description"]) = description.clone();
+            }
         }
     }
     Ok(())

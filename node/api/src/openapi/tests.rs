@@ -180,6 +180,29 @@ fn each_reference_has_a_target() {
 }
 
 #[test]
+fn fields_inherit_the_descriptions_that_they_lack() {
+    let (client, operator) = (parsed(), parsed_for_operators());
+    let text = |document: &Value, schema: &str, field: &str| {
+        let field = &document["components"]["schemas"][schema]["properties"][field];
+        field["description"].as_str().unwrap().to_owned()
+    };
+    let prefix = text(&client, "NewMirror", "prefix");
+    assert_eq!(text(&client, "MirrorChange", "prefix"), prefix);
+    assert_eq!(text(&operator, "Mirror", "prefix"), prefix);
+    assert_eq!(
+        text(&operator, "NewAccount", "email"),
+        text(&client, "NewAccount", "Email")
+    );
+    assert_ne!(
+        text(&client, "Share", "paths"),
+        text(&client, "NewShare", "paths")
+    );
+    for document in [client, operator] {
+        assert!(!document.to_string().contains("x-described-by"));
+    }
+}
+
+#[test]
 fn the_document_keeps_the_order_of_its_sources() {
     let text = String::from_utf8(client_document("/").unwrap()).unwrap();
     let paths = [
