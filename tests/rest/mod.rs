@@ -3,6 +3,7 @@
 mod accounts;
 mod acme;
 mod admin;
+mod api_tables;
 mod apply;
 mod archives;
 mod auth;
