@@ -42,12 +42,14 @@ fn files_that_a_bucket_mirror_has_renamed_after_the_last_round_return_once() {
     assert_renamed_files_return_once("bucket", 60);
 }
 
-fn refresh_bucket_mirror(node: &Server) {
+/// Returns its route.
+fn refresh_bucket_mirror(node: &Server) -> String {
     let mirrors = items(node, "/mirrors");
     let mirror = mirrors.iter().find(|mirror| mirror["mode"] == "bucket").unwrap();
     let route = format!("/mirrors/{}", mirror["id"].as_str().unwrap());
     send(node, "POST", &format!("{route}/refresh"), &Value::Null);
     poll(|| get(node, &route)["status"]["refreshedAt"] != mirror["status"]["refreshedAt"]);
+    route
 }
 
 fn assert_renamed_files_return_once(mode: &str, wait_s: u64) {
@@ -101,7 +103,7 @@ fn assert_renamed_files_return_once(mode: &str, wait_s: u64) {
 #[test]
 #[ignore = "takes minutes"]
 fn an_unsent_overwrite_does_not_cost_the_older_object() {
-    let (bucket, paths) = (Bucket::start(), ["/bucket/a", "/mirror/a"]);
+    let (bucket, paths) = (Bucket::start(), ["/bucket/a", "/bucket/b", "/mirror/a"]);
     let (node, _) = mirrored_node(&bucket, &paths, BOTH_MODES);
     bucket.refuse(|_, body| body == b"unsent");
     paths.iter().for_each(|path| node.put(path, b"unsent"));
@@ -126,8 +128,26 @@ fn an_unsent_overwrite_does_not_cost_the_older_object() {
             "{path}"
         );
     }
-    // Only a bucket mirror serves an object that is older than its lost file.
-    assert_eq!(download(&node, &node.token, "/bucket/a"), "/bucket/a");
+    assert_eq!(lost(&node), paths);
+    assert_eq!(paths.map(|path| node.get(path).status), [404; 3]);
+
+    let mirror = refresh_bucket_mirror(&node);
+    let conflicts = || {
+        Vec::from_iter(
+            items(&node, &format!("{mirror}/conflicts"))
+                .iter()
+                .map(|item| json!([item["path"], item["kind"]])),
+        )
+    };
+    assert_eq!(
+        conflicts(),
+        ["/bucket/a", "/bucket/b"].map(|path| json!([path, "outdated"]))
+    );
+    node.put("/bucket/a", b"again");
+    poll_eq!(bucket.store.content("bucket/a"), Some(b"again".to_vec()));
+    poll_eq!(conflicts(), [json!(["/bucket/b", "outdated"])]);
+    send(&node, "POST", &format!("{mirror}/recover"), &Value::Null);
+    assert_present(&node, &["/bucket/b"]);
     poll_eq!(lost(&node), ["/mirror/a"]);
 }
 

@@ -76,7 +76,7 @@ pub fn restore(config: &Config, options: &Restore) -> Result<(), String> {
     let (node, data) = (restored.node, config.data.display());
     println!(
         "Restored accounts, keys and directory tree of the node {node:016x} in {data}, as of {}.\n\
-         Changes of accounts after that time are lost: repeat them.\n\
+         Changes of accounts after that time are lost: repeat them before clients connect.\n\
          Start the node now. It recovers all files that its targets have, and logs how many are missing.\n\
          If the old installation is still in use, start this one only with --passive.",
         rfc3339(restored.taken_ms)

@@ -66,7 +66,9 @@ impl Expectation {
         match self.conflict {
             None => false,
             Some(ConflictKind::Newer) => file.is_none_or(|file| file <= object),
-            Some(ConflictKind::OtherOwner | ConflictKind::BothChanged) => file.is_some(),
+            Some(ConflictKind::OtherOwner | ConflictKind::BothChanged | ConflictKind::Outdated) => {
+                file.is_some()
+            }
         }
     }
 }

@@ -136,6 +136,8 @@ pub enum ConflictKind {
     OtherOwner = 2,
     /// A client has changed the file of a bucket mirror, and another program its object.
     BothChanged = 3,
+    /// A restore has lost the file of a bucket mirror, and the object has an earlier version.
+    Outdated = 4,
 }
 
 impl ConflictKind {
@@ -149,7 +151,7 @@ impl ConflictKind {
     }
 
     pub(super) fn decode(value: &[u8]) -> Self {
-        let mut kinds = [Self::OtherOwner, Self::BothChanged].into_iter();
+        let mut kinds = [Self::OtherOwner, Self::BothChanged, Self::Outdated].into_iter();
         kinds
             .find(|kind| value.first() == Some(&(*kind as u8)))
             .unwrap_or(Self::Newer)
@@ -162,6 +164,7 @@ impl ConflictKind {
                 "the object is newer than the data of the node, which may have started from a backup"
             }
             Self::BothChanged => "both the file and its object have changed",
+            Self::Outdated => "the object is an earlier version of a file that a restore has lost",
             Self::OtherOwner => "another association or mirror has written the object",
         }
     }

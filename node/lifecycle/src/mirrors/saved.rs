@@ -10,8 +10,8 @@ use filegrid_tree::{RemoteContent, TreePath, View};
 use super::bucket::held_prefix;
 use super::progress::Progress;
 use super::rows::{
-    HELD, MARKER, OBJECT, ObjectRow, UNANSWERED, conflict_row, damaged_object, object_row, progress_row,
-    read_object, read_paths, read_progress, row_key,
+    ConflictKind, HELD, MARKER, OBJECT, ObjectRow, UNANSWERED, conflict_row, damaged_object, object_row,
+    progress_row, read_object, read_paths, read_progress, row_key,
 };
 use super::settings::MirroredFiles;
 use crate::object_key::object_key;
@@ -137,6 +137,16 @@ impl SavedMirror {
             object_row(self.key, self.files.below(&object.path).unwrap_or_default()),
             object.row.encode(),
         );
+    }
+
+    /// Lets a restored bucket mirror know the object at the path of a lost file, as a conflict.
+    ///
+    /// A refresh would otherwise serve it as the present file, and so hide the loss.
+    pub(crate) fn keep_outdated(&mut self, object: &SavedObject, batch: &mut KvBatch) {
+        self.keep(object, batch);
+        self.progress.conflicts += 1;
+        let path = self.files.below(&object.path).unwrap_or_default();
+        batch.put(conflict_row(self.key, path), ConflictKind::Outdated.encode(false));
     }
 
     /// Lets it know a held object that is newer than the round.

@@ -275,7 +275,7 @@ impl<'a, 'o> Locator<'a, 'o> {
 
     /// Writes the rows with which the mirrors continue after an event.
     ///
-    /// A mirror must not know the object at the path of a lost file, or it would take the loss for a delete.
+    /// The object at the path of a lost file must not count as agreed, or its mirror would take the loss for a delete.
     pub(super) fn restore_mirrors(
         mut self,
         cursor: u64,
@@ -289,7 +289,13 @@ impl<'a, 'o> Locator<'a, 'o> {
             }
             let mut after = String::new();
             while let Some(objects) = mirror.next_objects(self.saved, &mut after)? {
-                for object in objects.iter().filter(|object| !lost.contains(&object.path)) {
+                for object in &objects {
+                    if lost.contains(&object.path) {
+                        if mirror.files.is_bucket {
+                            mirror.keep_outdated(object, rows.batch()?);
+                        }
+                        continue;
+                    }
                     // Any other object may be the previous version of a lost file, from before a move.
                     let is_explained = lost.is_empty()
                         || self.versions.contains(&object.content().0)

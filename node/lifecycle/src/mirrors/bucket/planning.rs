@@ -46,7 +46,8 @@ impl Mirror {
             return Ok(false);
         };
         let (known, full_path) = (self.object(path)?, self.files.full_path(path));
-        let is_conflict = self.conflict(path)?.is_some();
+        let conflict = self.conflict(path)?;
+        let (is_conflict, is_outdated) = (conflict.is_some(), conflict == Some(ConflictKind::Outdated));
         if !self.files.shows_file(&full_path, false)
             || (row.is_none() && self.settings.mode == MirrorMode::Copy)
         {
@@ -108,7 +109,8 @@ impl Mirror {
             row,
             agreed: known
                 .clone()
-                .filter(|known| !is_conflict && !known.etag.is_empty()),
+                .filter(|known| (!is_conflict || is_outdated) && !known.etag.is_empty()),
+            is_outdated,
             was_unanswered: self.is_unanswered(path)?,
             is_unanswered: Cell::new(false),
             repairs: self.repairs_objects() || (pending.doubt == Doubt::Content && !pending.may_remove),
@@ -191,7 +193,7 @@ impl Mirror {
                 self.remove_object(path)?
             }
             // An eviction would find the other object again, and repeat this step without end.
-            (Settled::Skipped, Some(_)) => return self.finish_requests(path, row),
+            (Settled::Skipped, Some(_)) | (Settled::Kept, _) => return self.finish_requests(path, row),
             (Settled::Conflict(found), _) => {
                 self.put_conflict((path, row), &found, ConflictKind::BothChanged)?
             }

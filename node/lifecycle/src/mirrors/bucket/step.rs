@@ -29,8 +29,10 @@ pub(super) struct Step {
     pub pending: MissingFile,
     /// The file; `None` if there is none.
     pub row: Option<FileRow>,
-    /// Last agreement; `None` also in a conflict.
+    /// Last agreement; `None` also in a conflict, unless the object is outdated.
     pub agreed: Option<ObjectRow>,
+    /// True if that object is an earlier version of a lost file. Only a new file replaces it.
+    pub is_outdated: bool,
     /// Object of the path from which a cached file was moved.
     pub original: Option<RemoteContent>,
     /// True if a request of an earlier step may still arrive.
@@ -61,6 +63,8 @@ pub(super) enum Settled {
     Skipped,
     /// Both sides stay until a user decides.
     Conflict(Box<ObjectInfo>),
+    /// The outdated object still waits for that.
+    Kept,
     /// The object must change, which the mirror has to record first.
     MustSend,
     /// The object is gone. A refresh decides if the file may follow.
@@ -116,6 +120,7 @@ impl Step {
             (Decision::Compare, Some(found)) if !sides.is_own_work => {
                 Ok(Settled::Conflict(Box::new(found.info.clone())))
             }
+            (Decision::Send, Some(_)) if self.is_outdated && self.row.is_none() => Ok(Settled::Kept),
             (Decision::Send | Decision::Compare, _) if self.pending.is_outside => Ok(Settled::MustSend),
             (Decision::Send | Decision::Compare, found) => self.send(found).await,
             (Decision::Remove, _) if !self.pending.may_remove => Ok(Settled::Vanished),
