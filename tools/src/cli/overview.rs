@@ -75,6 +75,8 @@ pub(super) fn list_jobs(client: &AdminClient) -> Result<CommandOutput, String> {
         .map(|pointer| text_at(job, pointer));
         let owner = if association.is_empty() {
             String::new()
+        } else if kind == "recovery" {
+            format!(" of {association}")
         } else {
             format!(" ({id}) of {association}")
         };
