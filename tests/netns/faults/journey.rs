@@ -1,6 +1,7 @@
 //! Files that pass through all features that store or remove something, one after the other.
 //!
-//! A resumable upload, two flows with OpenPGP, a delivery, a copy, an archive, the bin, and both kinds of links.
+//! A resumable upload, two flows with OpenPGP, a bucket mirror, a delivery, a copy, an archive, the bin, and both kinds
+//! of links.
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -44,7 +45,9 @@ impl<'a> Journey<'a> {
             })
         };
         let partner = json!({"target": "store", "path": format!("/delivered-{}", customer.name)});
+        let prefix = format!("stored-{}", customer.name);
         let document = json!({
+            "mirrors": {"stored": {"path": "/kept", "mode": "bucket", "target": "store", "prefix": prefix}},
             "keys": {"own": {"generate": "curve25519"}},
             "targets": {"store": {
                 "kind": "s3", "endpoint": endpoint, "bucket": "files", "accessKeyId": "id", "secretAccessKey": "secret",
@@ -232,7 +235,7 @@ impl<'a> Journey<'a> {
         self.json("/history?types=flow.succeeded,expectation.missed", &[]);
     }
 
-    /// Asserts that the file of each round has come through once, and was delivered.
+    /// Asserts that the file of each round has come through once, was delivered, and is in the bucket.
     pub(super) fn audit(&self, rounds: u64, bucket: &Store) {
         let jobs = format!("/flows/{}/jobs", self.id_of("deliver"));
         let uncertain = self.json(&format!("{jobs}?state=uncertain"), &[])["items"].take();
@@ -248,10 +251,10 @@ impl<'a> Journey<'a> {
             let listed = self.post("/api/list/files", &json!({"Params": format!("/kept/{round}")}));
             assert_eq!(listed.as_array().unwrap().len(), 1, "{listed}");
             self.assert_content(&format!("/dav/kept/{round}/f"), round);
-            let key = format!("delivered-{}/{round}/f", self.customer.name);
-            wait("a file is delivered", || {
-                bucket.content(&key) == Some(content(round))
-            });
+            for place in ["delivered", "stored"] {
+                let key = format!("{place}-{}/{round}/f", self.customer.name);
+                wait(&key, || bucket.content(&key) == Some(content(round)));
+            }
         }
         let (name, uncertain) = (&self.customer.name, uncertain.len());
         println!("{name}: {rounds} files have passed all features; {uncertain} deliveries were uncertain");

@@ -12,11 +12,12 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use filegrid_harness::{blobs, files_in};
+use serde_json::{Value, json};
 
 use super::journey::Journey;
 use super::{DURATION, Plan, Stage, now, pause, wait};
 use crate::netns::net::HUB;
-use crate::netns::site::{Machine, Program, Site};
+use crate::netns::site::{Machine, Program, Site, curl};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -65,12 +66,24 @@ fn report(moment: &str, site: &Site) {
     }
 }
 
+/// Sends a request to the operator's API of the first machine.
+fn ask_operator(site: &Site, route: &str, options: &[&str]) -> Value {
+    let (url, token) = (
+        format!("http://127.0.0.1:8081/admin{route}"),
+        site.machines[0].printed("OperatorToken: "),
+    );
+    let arguments = [&[url.as_str(), "--oauth2-bearer", &token], options].concat();
+    serde_json::from_slice(&site.net.at(1, || curl(&arguments)).1).unwrap_or_default()
+}
+
 /// Lets a prefix of the bucket protect the installation.
 fn protect(stage: &Stage) {
-    let endpoint = format!("--set=endpoint={}", stage.consumers.endpoint);
-    let keys = ["--set=accessKeyId=id", "--set=secretAccessKey=secret"];
-    let command = ["protect", "s3://files/protection", &endpoint, keys[0], keys[1]];
-    stage.site.operator(&command).unwrap();
+    let target = json!({
+        "kind": "s3", "endpoint": stage.consumers.endpoint, "bucket": "files", "prefix": "protection",
+        "accessKeyId": "id", "secretAccessKey": "secret",
+    });
+    let reply = ask_operator(&stage.site, "/backups/protect", &["--json", &target.to_string()]);
+    assert_eq!(reply["target"]["protects"], true, "{reply}");
 }
 
 #[test]
@@ -131,8 +144,8 @@ fn many_features_survive_an_hour_of_faults() {
         });
     }
     wait("the backup has everything", || {
-        let status = stage.site.operator(&["backups"]);
-        status.is_some_and(|status| status["isCurrent"] == true)
+        let status = ask_operator(&stage.site, "/backups", &[]);
+        status["isProtected"] == true && status["isCurrent"] == true
     });
     // An archive of a share link keeps its files for ten minutes.
     pause(11 * MINUTE);
