@@ -54,7 +54,7 @@ impl Ahead {
     /// Drops the buffers of a file that stays open between requests, unless they fit into the budget.
     pub fn limit_to(&mut self, content: &FileReader, memory: &mut BufferMemory) {
         let bytes = self.0.as_ref().map_or(0, |(_, buffer)| buffer.capacity()) + content.held_bytes();
-        if memory.fit(bytes) < bytes {
+        if memory.fit_download(bytes) < bytes {
             self.0 = None;
             content.release_held_bytes();
             memory.fit(0);

@@ -13,7 +13,7 @@ use filegrid_base::uring::{self, AlignedBuf};
 use filegrid_store::limits::SEND_SLICE_BYTES;
 use filegrid_store::{BlobRange, FileChunk, FileReader};
 
-use crate::limits::{BUFFER_MIN_BYTES, SLOW_DOWNLOADS_BYTES};
+use crate::limits::BUFFER_MIN_BYTES;
 use crate::{BufferMemory, UserFiles};
 
 /// Receiver of file bytes, such as a connection.
@@ -130,10 +130,9 @@ impl DownloadMemory<'_> {
         let [read, copy] = self
             .accounts
             .get_or_insert_with(|| [user.buffer_memory(), user.buffer_memory()]);
-        let fit = |memory: &mut BufferMemory, bytes| memory.fit_leaving(bytes, SLOW_DOWNLOADS_BYTES);
-        let bytes = fit(read, wanted);
+        let bytes = read.fit_download(wanted);
         if self.is_copied {
-            fit(read, fit(copy, bytes))
+            read.fit_download(copy.fit_download(bytes))
         } else {
             bytes
         }

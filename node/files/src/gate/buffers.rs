@@ -11,7 +11,7 @@ use filegrid_store::limits::INLINE_MAX_BYTES;
 use filegrid_tree::AssociationId;
 
 use super::{SharedGate, UserFiles};
-use crate::limits::{BUFFER_MIN_BYTES, BUFFERS_ASSOCIATION_MAX_BYTES};
+use crate::limits::{BUFFER_MIN_BYTES, BUFFERS_ASSOCIATION_MAX_BYTES, SLOW_DOWNLOADS_BYTES};
 
 /// Size of a buffer for a small file, and one block to detect that more follows.
 pub(crate) const MIDDLE_BYTES: usize = INLINE_MAX_BYTES + BLOCK_BYTES;
@@ -50,8 +50,12 @@ impl BufferMemory {
         self.fit_leaving(wanted, 0)
     }
 
-    /// Works like [`BufferMemory::fit`], and leaves at least `left` bytes of the budget.
-    pub(crate) fn fit_leaving(&mut self, wanted: usize, left: usize) -> usize {
+    /// Works like [`BufferMemory::fit`], and leaves room for the smallest buffers of further downloads.
+    pub(crate) fn fit_download(&mut self, wanted: usize) -> usize {
+        self.fit_leaving(wanted, SLOW_DOWNLOADS_BYTES)
+    }
+
+    fn fit_leaving(&mut self, wanted: usize, left: usize) -> usize {
         if wanted == self.bytes {
             return wanted;
         }
@@ -104,5 +108,29 @@ struct ChargedBuffer<B> {
 impl<B: AsRef<[u8]>> AsRef<[u8]> for ChargedBuffer<B> {
     fn as_ref(&self) -> &[u8] {
         self.buffer.as_ref()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use filegrid_base::budget::Budget;
+
+    use super::*;
+
+    #[test]
+    fn downloads_leave_a_part_of_the_budget() {
+        let budget = Budget::new(BUFFERS_ASSOCIATION_MAX_BYTES, BUFFERS_ASSOCIATION_MAX_BYTES);
+        let buffers_until_short = |fit: fn(&mut BufferMemory, usize) -> usize| {
+            let next = || {
+                let share = budget.share(AssociationId::NIL);
+                let mut memory = BufferMemory { share, bytes: 0 };
+                (fit(&mut memory, MIDDLE_BYTES) == MIDDLE_BYTES).then_some(memory)
+            };
+            Vec::from_iter(std::iter::from_fn(next))
+        };
+        let downloads = buffers_until_short(BufferMemory::fit_download);
+        let usable_bytes = BUFFERS_ASSOCIATION_MAX_BYTES - SLOW_DOWNLOADS_BYTES;
+        assert_eq!(downloads.len(), usable_bytes / MIDDLE_BYTES);
+        assert!(buffers_until_short(BufferMemory::fit).len() >= SLOW_DOWNLOADS_BYTES / MIDDLE_BYTES);
     }
 }
