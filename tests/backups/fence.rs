@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use filegrid_harness::ftp::{self, Ftp};
 use filegrid_harness::signal::SuspendedProcess;
 use filegrid_harness::{Patience, Server, poll, poll_eq, poll_for};
 use serde_json::{Value, json};
@@ -192,7 +193,7 @@ fn the_old_machine_reclaims_its_buckets() {
 
 #[test]
 #[ignore = "slow"]
-fn a_rehearsal_builds_an_archive_of_objects_that_nobody_has_read() {
+fn a_rehearsal_has_the_checksums_of_objects_that_nobody_has_read() {
     let site = Site::start();
     site.served
         .store
@@ -210,15 +211,20 @@ fn a_rehearsal_builds_an_archive_of_objects_that_nobody_has_read() {
         );
     }
     poll(|| entries(&site.node, "/bucket").len() == 2);
+    ftp::account(&site.node, ftp::NAME, "/", "RO");
     wait_until_saved(&site.node);
-    let passive = site.kit.start(site.kit.restore(&[]), &["--passive"]);
+    let passive = site
+        .kit
+        .start(site.kit.restore(&[]), &["--passive", "--ftp=127.0.0.1:0"]);
+    let crc32 = crc32fast::hash(b"content of another program");
+    assert_eq!(
+        Ftp::login(&passive).expect("XCRC /bucket/foreign", 250),
+        format!("250 {crc32:08X}\r\n")
+    );
     let id = passive.call("/api/download/prepare", json!({"Filelist": ["/bucket"]}))["rslt"].take();
     let route = format!("/api/download/multi?id={}", id.as_str().unwrap());
     let archive = passive.ask(&passive.token, "GET", &route, &Value::Null);
     assert_eq!(archive.status, 200, "{}", archive.text());
     let has = |part: &[u8]| archive.body.windows(part.len()).any(|window| window == part);
-    assert!(
-        has(b"content of another program")
-            && has(&crc32fast::hash(b"content of another program").to_le_bytes())
-    );
+    assert!(has(b"content of another program") && has(&crc32.to_le_bytes()));
 }

@@ -199,7 +199,10 @@ impl UserFiles {
         let _hold = self.hold_fresh_upload(path);
         let mut requested = None;
         for polls in 0.. {
-            let row = self.file_with_checksums(path)?;
+            let mut row = self.file_with_checksums(path)?;
+            if select(&row).is_none() {
+                row = self.store().measure_if_passive(self.association(), row).await?;
+            }
             if let Some(checksum) = select(&row) {
                 return Ok(Some((row.size, checksum)));
             }

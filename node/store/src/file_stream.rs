@@ -3,9 +3,11 @@
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
+use aws_lc_rs::digest;
 use bytes::Bytes;
-use futures::Stream;
+use filegrid_tree::FileContent;
 use futures::channel::mpsc;
+use futures::{Stream, TryStreamExt as _};
 
 use super::StoreError;
 
@@ -46,6 +48,26 @@ impl FileStream {
     #[must_use]
     pub fn remaining(&self) -> u64 {
         self.left
+    }
+
+    /// Reads the bytes, and returns their size and checksums as a content without extents.
+    ///
+    /// # Errors
+    ///
+    /// That of the stream.
+    pub async fn measure(mut self) -> Result<FileContent, StoreError> {
+        let (size, mut crc32) = (self.left, crc32fast::Hasher::new());
+        let mut sha256 = digest::Context::new(&digest::SHA256);
+        while let Some(chunk) = self.try_next().await? {
+            crc32.update(&chunk);
+            sha256.update(&chunk);
+        }
+        Ok(FileContent {
+            extents: Vec::new(),
+            size,
+            crc32: crc32.finalize(),
+            sha256: sha256.finish().as_ref().try_into().ok(),
+        })
     }
 }
 

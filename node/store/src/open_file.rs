@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use filegrid_tree::{AssociationId, Extent, FileContent, FileRow, Row, TreeError, TreePath, View, lookup};
-use futures::TryStreamExt as _;
 
 use super::committer::read_row;
 use super::file_reader::{FileReader, Located};
@@ -234,30 +233,30 @@ impl Store {
         }
     }
 
-    /// Reads a file at its storage target, and returns its CRC32.
+    /// Returns a row with its checksums, if they are unknown and [`Self::request_content`] will never get them.
     ///
-    /// Returns `None` unless the node is passive. Any other node gets the CRC32 by [`Self::request_content`].
+    /// A passive node fetches nothing, so it reads the object for each call. Other rows are returned unchanged.
     ///
     /// # Errors
     ///
     /// If the object cannot be read.
-    pub async fn read_crc32(
+    pub async fn measure_if_passive(
         &self,
         association: AssociationId,
-        row: &FileRow,
-    ) -> Result<Option<u32>, StoreError> {
-        let targets = self.0.shared.remote.targets()?;
-        let Some(remote) = row.remote().filter(|_| !targets.can_fetch()) else {
-            return Ok(None);
-        };
-        let (mut chunks, mut hasher) = (
-            targets.read(association, remote, 0..row.size, row.size),
-            crc32fast::Hasher::new(),
-        );
-        while let Some(chunk) = chunks.try_next().await? {
-            hasher.update(&chunk);
+        mut row: FileRow,
+    ) -> Result<FileRow, StoreError> {
+        if let Some(remote) = row.remote().filter(|_| !row.has_crc32() || row.sha256.is_none())
+            && let targets = self.0.shared.remote.targets()?
+            && !targets.can_fetch()
+        {
+            let content = targets
+                .read(association, remote, 0..row.size, row.size)
+                .measure()
+                .await?;
+            row.set_crc32(Some(content.crc32));
+            row.sha256 = content.sha256;
         }
-        Ok(Some(hasher.finalize()))
+        Ok(row)
     }
 
     /// Checks that a file can be a part of a ZIP archive.

@@ -189,7 +189,7 @@ impl FileRow {
     }
 
     /// Sets the CRC32, or notes that it is unknown.
-    pub(crate) fn set_crc32(&mut self, crc32: Option<u32>) {
+    pub fn set_crc32(&mut self, crc32: Option<u32>) {
         self.crc32 = crc32.unwrap_or(0);
         let is_unknown = crc32.is_none();
         self.fields.set(field::UNKNOWN_CRC32, is_unknown.then(Vec::new));

@@ -47,12 +47,12 @@ impl UserFiles {
 
     async fn wait_for_crc32(&self, file: &UnsummedFile, deadline: Instant) -> Result<u32, Error> {
         loop {
-            let row = self.present_row(file)?;
+            let row = self
+                .store()
+                .measure_if_passive(self.association(), self.present_row(file)?)
+                .await?;
             if row.has_crc32() {
                 return Ok(row.crc32);
-            }
-            if let Some(crc32) = self.store().read_crc32(self.association(), &row).await? {
-                return Ok(crc32);
             }
             if clock::monotonic() >= deadline {
                 return Err(not_ready("some files have not arrived from their bucket yet"));

@@ -2,11 +2,9 @@
 
 use std::sync::Arc;
 
-use aws_lc_rs::digest;
 use filegrid_jobs::JobKey;
 use filegrid_store::{ChangeSource, Fetch, JobRecord, RemoteFile, StoreError};
 use filegrid_tree::{Command, FileContent, FileRow, Protocol, TreeError};
-use futures::TryStreamExt as _;
 use uuid::Uuid;
 
 use super::eviction::CachedArchives;
@@ -85,20 +83,10 @@ impl Fetcher<'_> {
     /// Computes the checksums of a file for which the disk has no room.
     pub(super) async fn measure(&self, file: &RemoteFile) -> Result<(), StoreError> {
         let client = &self.context.client;
-        let Some(mut bytes) = client.read_remote(file).await? else {
+        let Some(bytes) = client.read_remote(file).await? else {
             return Ok(());
         };
-        let (mut crc32, mut sha256) = (crc32fast::Hasher::new(), digest::Context::new(&digest::SHA256));
-        while let Some(chunk) = bytes.try_next().await? {
-            crc32.update(&chunk);
-            sha256.update(&chunk);
-        }
-        let content = FileContent {
-            extents: Vec::new(),
-            size: file.row.size,
-            crc32: crc32.finalize(),
-            sha256: sha256.finish().as_ref().try_into().ok(),
-        };
+        let content = bytes.measure().await?;
         let committed = client.commit(file.association, Protocol::Api.into(), command_of(file, &content));
         committed.await.map(drop).or_else(|error| self.judge(file, error))
     }
