@@ -1,5 +1,8 @@
 //! Backups upload only what has changed, and what no bucket contains yet.
 
+use std::process::Command;
+
+use filegrid_harness::process::assert_success;
 use filegrid_harness::{Server, poll_eq, until};
 use serde_json::{Value, json};
 
@@ -9,6 +12,25 @@ use super::requests::{
     archive, assert_present, create, create_tenant, download, get, lost, pause, protect, put, put_many,
     rename, send, undelete, wait_until_mirrored, wait_until_saved,
 };
+
+#[test]
+#[ignore = "takes minutes"]
+fn an_idle_single_server_lets_its_disk_sleep() {
+    let node = Server::start();
+    put(&node, &["/a"]);
+    assert_present(&node, &["/a"]);
+    // The hourly sums of these requests are stored after a minute.
+    pause(80);
+    let marker = tempfile::NamedTempFile::new().unwrap();
+    // A group notes each minute that its history is complete.
+    pause(70);
+    let mut find = Command::new("find");
+    find.arg(node.data())
+        .args(["-type", "f", "!", "-name", "clock", "-newer"]);
+    let changed = find.arg(marker.path()).output().unwrap();
+    assert_success(&changed);
+    assert_eq!(String::from_utf8(changed.stdout).unwrap(), "");
+}
 
 #[test]
 #[ignore = "slow"]

@@ -82,6 +82,40 @@ fn an_archive_needs_a_directory_that_the_backup_sees() {
 
 #[test]
 #[ignore = "slow"]
+fn a_reserved_target_keeps_its_names_after_a_failover() {
+    let disk = target_directory();
+    let mut cluster = Cluster::replicated(2, &[("target_directories", "/")]);
+    let first = &cluster.nodes[0];
+    let fields =
+        json!({"name": "own", "kind": "directory", "path": &*disk, "association": first.association()});
+    let target = first
+        .ask_admin(first.operator_token(), "POST", "/admin/targets", &fields)
+        .json()["id"]
+        .take();
+    let mirror = create(
+        first,
+        "/mirrors",
+        &json!({"path": "/in", "prefix": "in", "target": target}),
+    );
+    first.put("/in/before", b"before");
+    first.put("/old/file", b"archived");
+    assert_eq!(archive(first, "/old", &target)["files"], 1);
+    wait_for_mirror(first, &mirror);
+    cluster.kill(0);
+    let second = &cluster.nodes[1];
+    assert_eq!(until(200, || second.get("/old/file")).text(), "archived");
+    second.put("/in/after", b"after");
+    for name in ["before", "after"] {
+        poll_eq!(
+            std::fs::read_to_string(disk.join("in").join(name)).ok(),
+            Some(name.to_owned())
+        );
+    }
+    assert!(!disk.join(second.association()).exists());
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_mirror_repairs_the_last_request_of_a_primary_that_wakes_up() {
     let disk = target_directory();
     let cluster = Cluster::replicated(2, &[("target_directories", "/")]);

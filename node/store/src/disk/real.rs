@@ -322,3 +322,28 @@ impl DiskFile for RealFile {
         Ok(self.file.plain().metadata()?.len())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::SystemTime;
+
+    use super::*;
+
+    #[test]
+    fn only_a_segment_without_a_recent_write_updates_its_time_first() {
+        let now = clock::monotonic();
+        let (cold, warm) = (now.checked_sub(INODE_WARM_TIME), now + Duration::from_secs(3600));
+        for (warm_until, is_updated) in [(cold, true), (Some(warm), false), (None, false)] {
+            let plain = tempfile::tempfile().unwrap();
+            plain.set_modified(SystemTime::UNIX_EPOCH).unwrap();
+            let warmed = uring::run(None, async || {
+                let file = uring::File::from_std(plain.try_clone().unwrap()).unwrap();
+                let warm_until = warm_until.map(Cell::new);
+                RealFile { file, warm_until }.warm_inode().await;
+            });
+            warmed.unwrap();
+            let modified = plain.metadata().unwrap().modified().unwrap();
+            assert_eq!(modified != SystemTime::UNIX_EPOCH, is_updated, "{warm_until:?}");
+        }
+    }
+}

@@ -131,3 +131,17 @@ fn a_forgotten_picture_returns_to_memory_with_its_next_read() {
     store.forget_hot_pictures();
     assert_eq!([(); 2].map(&mut reads_from_memory), [false, true]);
 }
+
+#[test]
+fn a_picture_that_the_page_cache_has_dropped_is_not_kept_in_memory() {
+    let mut life = open(&SimDisk::new(1, Faults::default()), &MemoryStore::default());
+    upload(&mut life, 1, PICTURE_BYTES);
+    let store = life.store_of(association(0)).clone();
+    for _ in 0..3 {
+        let file = store
+            .open_to_read(association(0), &TreePath::parse("/0").unwrap())
+            .unwrap();
+        life.pool.run_until(file.content.read_chunk(0, 1)).unwrap();
+        assert!(file.content.memory_file(0..1).is_none());
+    }
+}
