@@ -284,7 +284,8 @@ impl SftpConnection {
             seen: Arc::clone(&self.seen),
             end: Arc::clone(end),
         };
-        let stream = WithoutPreamble::new(ReadAhead::new(stream, READ_AHEAD_MAX_BYTES));
+        let (reader, writer) = tokio::io::split(ReadAhead::new(stream, READ_AHEAD_MAX_BYTES));
+        let stream = tokio::io::join(WithoutPreamble::new(reader), writer);
         Ok(client::connect_stream(Arc::new(config), stream, events).await)
     }
 
