@@ -44,6 +44,31 @@ const MIRROR_OUTAGE_MS: i64 = 900_000;
 
 type Upload<'a> = LocalBoxFuture<'a, (LocalFile, Result<(), TransferError>)>;
 
+/// Contents that are queued, being sent, or have failed, each with the time since which it waits.
+#[derive(Default)]
+struct WantedContents {
+    by_id: BTreeMap<ContentId, i64>,
+    by_age: BTreeSet<(i64, ContentId)>,
+}
+
+impl WantedContents {
+    /// Returns false if the content is wanted already.
+    fn insert(&mut self, id: ContentId, since_ms: i64) -> bool {
+        self.by_age
+            .insert((*self.by_id.entry(id).or_insert(since_ms), id))
+    }
+
+    fn remove(&mut self, id: ContentId) {
+        if let Some(since_ms) = self.by_id.remove(&id) {
+            self.by_age.remove(&(since_ms, id));
+        }
+    }
+
+    fn oldest_ms(&self) -> Option<i64> {
+        self.by_age.first().map(|(since_ms, _)| *since_ms)
+    }
+}
+
 struct Copier<'a> {
     backup: &'a Backup<'a>,
     stored: StoredContents,
@@ -54,10 +79,7 @@ struct Copier<'a> {
     mirrors: Vec<MirroredFiles>,
     revisions: Vec<(Uuid, u64)>,
     mirrors_at: Instant,
-    /// Contents that are queued, being sent, or have failed, each with the time since which it waits.
-    wanted: BTreeMap<ContentId, i64>,
-    /// The same, the oldest first.
-    by_age: BTreeSet<(i64, ContentId)>,
+    wanted: WantedContents,
     queue: VecDeque<LocalFile>,
     /// Failed files that are due again. They take turns with the queue, so that neither holds up the other.
     retries: VecDeque<LocalFile>,
@@ -152,8 +174,7 @@ impl<'a> Copier<'a> {
             mirrors: Vec::new(),
             revisions: Vec::new(),
             mirrors_at: now,
-            wanted: BTreeMap::new(),
-            by_age: BTreeSet::new(),
+            wanted: WantedContents::default(),
             queue: VecDeque::new(),
             retries: VecDeque::new(),
             is_turn_of_retries: false,
@@ -294,9 +315,7 @@ impl<'a> Copier<'a> {
             .step(self.backup.context.client.view().as_ref(), &self.mirrors)?
         {
             let id = ContentId::of(&file.row);
-            if !self.stored.keep(id) && !self.wanted.contains_key(&id) {
-                self.wanted.insert(id, self.searching_since);
-                self.by_age.insert((self.searching_since, id));
+            if !self.stored.keep(id) && self.wanted.insert(id, self.searching_since) {
                 self.queue.push_back(file);
             }
         }
@@ -351,9 +370,7 @@ impl<'a> Copier<'a> {
                 self.has_dropped = true;
             }
         }
-        if let Some(since) = self.wanted.remove(&id) {
-            self.by_age.remove(&(since, id));
-        }
+        self.wanted.remove(id);
         self.errors.remove(&id);
         if self.errors.is_empty() {
             self.backoff.reset();
@@ -394,14 +411,7 @@ impl<'a> Copier<'a> {
 
     fn publish(&self, now: Instant) {
         let searching_since = (!self.search.is_over()).then_some(self.searching_since);
-        let Some(since) = self
-            .by_age
-            .first()
-            .map(|(since, _)| *since)
-            .into_iter()
-            .chain(searching_since)
-            .min()
-        else {
+        let Some(since) = self.wanted.oldest_ms().into_iter().chain(searching_since).min() else {
             return self.backup.note_saved(Part::Contents, now);
         };
         self.backup.update(Part::Contents, |progress| {
