@@ -51,7 +51,9 @@ impl Bucket {
     fn respond(&self, request: &Request, body: &[u8]) -> std::io::Result<Vec<u8>> {
         if !matches!(request.method.as_str(), "GET" | "HEAD") {
             self.writes.lock().unwrap().push((request.clone(), body.to_vec()));
-            if self.refusal.lock().unwrap()(&request.key, body) {
+            // The rule may delay a request, which must not delay the others.
+            let refusal = *self.refusal.lock().unwrap();
+            if refusal(&request.key, body) {
                 return Ok(refuse("403 Forbidden", "AccessDenied"));
             }
         }

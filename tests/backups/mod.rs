@@ -1,6 +1,7 @@
 //! Tests of the backups in a bucket, of `filegrid restore`, and of the fence against the old machine.
 
 pub(crate) mod bucket;
+mod closed_folders;
 mod costs;
 mod damage;
 mod fence;

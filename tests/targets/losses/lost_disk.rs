@@ -1,11 +1,11 @@
 //! All files of mirrors and archives return after the loss of a disk.
 
 use filegrid_harness::receiver::Receiver;
-use filegrid_harness::{failed_start, node_command, poll};
+use filegrid_harness::{Server, failed_start, node_command, poll};
 use serde_json::json;
 
 use super::{Office, archive, assert_returns};
-use crate::targets::mirrors::wait_until_current;
+use crate::targets::mirrors::{get, wait_until_current};
 use crate::targets::recovery::{lose_disk, with_node_of_cluster};
 use crate::targets::retention::{create, entry, run_rule};
 use crate::targets::servers::TargetServer;
@@ -207,5 +207,47 @@ fn a_node_of_a_cluster_gets_its_archived_files_from_a_directory() {
         lose_disk(&mut node);
         node.start_again();
         assert_returns(&node, "/old/file", "old");
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_bucket_mirror_does_not_serve_the_earlier_object_of_a_lost_file() {
+    with_node_of_cluster(|mut node, _| {
+        let bucket = TargetServer::durable_s3();
+        let target = node.ask_admin(node.operator_token(), "POST", "/admin/targets", &bucket.target);
+        let mirror = json!({"path": "/in", "mode": "bucket", "target": target.json()["id"]});
+        let mirror = format!("/mirrors/{}", create(&node, "/mirrors", &mirror));
+        for path in ["/in/changed", "/in/kept"] {
+            node.put(path, b"sent");
+        }
+        wait_until_current(&node, &mirror);
+        let enable = |node: &Server, is_enabled: bool| {
+            let changed = node.ask(&node.token, "PATCH", &mirror, &json!({"enabled": is_enabled}));
+            assert_eq!(changed.status, 200, "{}", changed.text());
+        };
+        enable(&node, false);
+        poll(|| !get(&node, &mirror)["status"]["stoppedReason"].is_null());
+        node.put("/in/changed", b"never sent");
+        poll(|| {
+            node.json(&node.token, "/api/list/tree", &json!({"Params": "/in"}))
+                .text()
+                .contains(r#""size":10"#)
+        });
+        lose_disk(&mut node);
+        node.start_again();
+        enable(&node, true);
+        assert_returns(&node, "/in/kept", "sent");
+        poll(|| !get(&node, &mirror)["status"]["refreshedAt"].is_null());
+        assert_eq!(node.get("/in/changed").status, 404);
+        let conflicts = get(&node, &format!("{mirror}/conflicts"))["items"].take();
+        assert_eq!(conflicts.as_array().unwrap().len(), 1, "{conflicts}");
+        assert_eq!(
+            [&conflicts[0]["path"], &conflicts[0]["kind"]],
+            ["/in/changed", "outdated"]
+        );
+        let recovered = node.request(&node.token, "POST", &format!("{mirror}/recover"), &[], b"");
+        assert_eq!(recovered.status, 204);
+        assert_returns(&node, "/in/changed", "sent");
     });
 }

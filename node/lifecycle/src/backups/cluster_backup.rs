@@ -143,7 +143,9 @@ impl Backup<'_> {
         self.job.status().registry = None;
         let mut jobs = self.supervisor.jobs();
         jobs.retain(|job| job.key.id == self.target.id);
-        self.kind.wait_for_rounds(&jobs, ROUNDS_TIMEOUT).await;
+        self.kind
+            .wait_for_rounds(&jobs, &[Part::Registry, Part::Rows], ROUNDS_TIMEOUT)
+            .await;
         let (target, begun) = (self.open_target()?, clock::monotonic());
         write_backup(context, store, &target, is_refused).await?;
         let bytes = remove_old(&target, context.node)

@@ -48,13 +48,14 @@ use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
 use self::destinations::{Destination, Destinations, trusted_target};
-use self::progress::{Part, Progress};
+use self::progress::Progress;
 use self::registry_rows::RegistryRows;
 use self::tree_rows::TreeRows;
 use crate::context::LifecycleContext;
 use crate::holders::has_lost_tree;
-use crate::mirrors::Mirrors;
+use crate::mirrors::{MirroredFiles, Mirrors};
 
+pub(crate) use self::progress::Part;
 pub use self::server_keys::ServerKeys;
 pub use self::status::{BackupStatus, BackupTarget, Unprotected};
 
@@ -66,6 +67,10 @@ const TICK: Duration = Duration::from_secs(5);
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));
 /// Time that a stop waits for the last round.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
+/// Longest time that other work waits for a round, because a silent bucket fails only after minutes.
+const ROUND_TIMEOUT: Duration = Duration::from_secs(10);
+/// Interval at which such work checks if the round is written.
+pub(crate) const ROUND_POLL: Duration = Duration::from_millis(25);
 /// Time for which objects stay that only the last round needs, while further rounds fail.
 const OUTAGE_MAX_MS: i64 = 86_400_000;
 /// Rounds that are written at a time, in all and to one target. Each may hold a part of 8 MiB.
@@ -95,10 +100,24 @@ impl SavedRounds {
     pub(crate) fn flush(&self, association: AssociationId, moment: Instant) -> bool {
         let supervisor = self.0.get().and_then(Weak::upgrade);
         supervisor.is_none_or(|supervisor| {
-            supervisor
-                .kind
-                .flush(&supervisor.jobs_of(association), moment, OUTAGE_MAX_MS)
+            let jobs = supervisor.jobs_of(association);
+            supervisor.kind.flush(&jobs, &[Part::Rows], moment, OUTAGE_MAX_MS)
         })
+    }
+
+    /// Works like [`SavedRounds::flush`] for a mirror, which must not stand still while rounds fail.
+    ///
+    /// Only its own target and the protecting ones count, so no tenant's slow bucket delays the mirrors of others.
+    pub(crate) fn flush_for(&self, mirror: &MirroredFiles, part: Part, moment: Instant) -> bool {
+        let Some(supervisor) = self.0.get().and_then(Weak::upgrade) else {
+            return true;
+        };
+        let mut jobs = supervisor.jobs_of(match part {
+            Part::Registry | Part::Member => AssociationId::NIL,
+            Part::Rows | Part::Contents => mirror.association,
+        });
+        jobs.retain(|job| job.key.id == mirror.target || job.status().protects);
+        moment + ROUND_TIMEOUT <= clock::monotonic() || supervisor.kind.flush(&jobs, &[part], moment, 0)
     }
 }
 
@@ -112,6 +131,7 @@ impl Backups {
             destinations: watch::Sender::default(),
             emptied: watch::Sender::default(),
             rounds: Turns::new(ROUNDS_LIMIT),
+            registry_rounds: Turns::new(ROUNDS_LIMIT),
             uploads: Turns::new(UPLOADS_LIMIT),
         });
         let _ = context.rounds.0.set(Arc::downgrade(&supervisor));
@@ -190,6 +210,8 @@ pub(crate) struct BackupKind {
     /// How often each target has lost objects. Its jobs then begin again, and so write all that is missing.
     emptied: watch::Sender<BTreeMap<Uuid, u64>>,
     rounds: Arc<Turns>,
+    /// The other rounds keep their turns while they wait for these.
+    registry_rounds: Arc<Turns>,
     uploads: Arc<Turns>,
 }
 
@@ -197,27 +219,32 @@ impl BackupKind {
     /// Waits for the turn of a round.
     ///
     /// Targets take the place of associations, so a silent one holds up no other.
-    async fn take_turn(&self, target: Uuid) -> Turn {
-        self.rounds
+    async fn take_turn(&self, part: Part, target: Uuid) -> Turn {
+        let turns = if part == Part::Registry {
+            &self.registry_rounds
+        } else {
+            &self.rounds
+        };
+        turns
             .take(AssociationId::from_bytes(target.into_bytes()), 0)
             .await
     }
 
     /// See [`Progress::flush`].
-    fn flush(&self, jobs: &[Arc<Job<Self>>], moment: Instant, patience_ms: i64) -> bool {
+    fn flush(&self, jobs: &[Arc<Job<Self>>], parts: &[Part], moment: Instant, patience_ms: i64) -> bool {
         let registry = self.context.registrar.current();
         jobs.iter()
-            .filter(|job| !job.status().flush(moment, &registry, patience_ms))
+            .filter(|job| !job.status().flush(parts, moment, &registry, patience_ms))
             .count()
             == 0
     }
 
     /// Waits for a limited time until the rounds of some jobs have all present changes.
-    async fn wait_for_rounds(&self, jobs: &[Arc<Job<Self>>], limit: Duration) {
+    async fn wait_for_rounds(&self, jobs: &[Arc<Job<Self>>], parts: &[Part], limit: Duration) {
         let moment = clock::monotonic();
         let flushed = async {
-            while !self.flush(jobs, moment, 0) {
-                sleep(POLL / 10).await;
+            while !self.flush(jobs, parts, moment, 0) {
+                sleep(ROUND_POLL).await;
             }
         };
         let _ = timeout(limit, flushed).await;
@@ -262,8 +289,12 @@ impl JobKind for BackupKind {
         let stopped = async {
             job.next_signal().await;
             if job.has_settings(&target) {
-                kind.wait_for_rounds(std::slice::from_ref(job), STOP_TIMEOUT)
-                    .await;
+                kind.wait_for_rounds(
+                    std::slice::from_ref(job),
+                    &[Part::Registry, Part::Rows],
+                    STOP_TIMEOUT,
+                )
+                .await;
             }
         };
         tokio::select! {
@@ -302,6 +333,17 @@ impl Backup<'_> {
     /// Opens the whole target.
     fn open_target(&self) -> Result<Arc<OpenTarget>, TargetError> {
         self.context.targets.open(self.target.association, self.target.id)
+    }
+
+    /// Waits until this target has the present registry.
+    ///
+    /// Otherwise a restore could put files into a folder that was closed for them, and lack that closing.
+    async fn wait_for_registry(&self) {
+        let mut jobs = self.supervisor.jobs_of(AssociationId::NIL);
+        jobs.retain(|job| job.key.id == self.target.id);
+        self.kind
+            .wait_for_rounds(&jobs, &[Part::Registry], ROUND_TIMEOUT)
+            .await;
     }
 
     async fn write(&self, destination: Option<&Destination>) -> Infallible {

@@ -14,7 +14,7 @@ use super::Backup;
 
 /// Work of a job that succeeds or fails by itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Part {
+pub(crate) enum Part {
     /// Rounds of the registry.
     Registry,
     /// Rounds of an association, or of the operators' history.
@@ -72,17 +72,23 @@ impl Progress {
         saved.is_some_and(|(until, _)| until > moment) || self.is_current(part, registry)
     }
 
-    /// Returns true if the rounds have all changes up to a moment, or are given up. Otherwise hurries them.
+    /// Returns true if some parts have saved all changes up to a moment, or are given up. Otherwise hurries them.
     ///
     /// Failing rounds are given up after `patience_ms`, and at once if no restore would read this target.
-    pub(super) fn flush(&self, moment: Instant, registry: &Registry, patience_ms: i64) -> bool {
+    pub(super) fn flush(
+        &self,
+        parts: &[Part],
+        moment: Instant,
+        registry: &Registry,
+        patience_ms: i64,
+    ) -> bool {
         let is_given_up = |part: &PartProgress| {
             let is_over = part
                 .waiting_since
                 .is_none_or(|since| clock::now_ms() - since >= patience_ms);
             part.error.is_some() && (is_over || !(self.protects || part.saved.is_some()))
         };
-        let is_flushed = [Part::Registry, Part::Rows].into_iter().all(|part| {
+        let is_flushed = parts.iter().all(|&part| {
             self.has_saved(part, moment, registry) || self.parts.get(&part).is_some_and(is_given_up)
         });
         if !is_flushed {

@@ -147,7 +147,7 @@ impl Backup<'_> {
     ) -> Result<OpenSeries, Failure> {
         self.note_waiting(S::PART);
         let (context, target, mut earlier) = (self.context, self.open_target()?, BTreeSet::new());
-        let _turn = self.kind.take_turn(self.target.id).await;
+        let _turn = self.kind.take_turn(S::PART, self.target.id).await;
         let mut series = if let Some(series) = open {
             series
         } else {
@@ -165,7 +165,9 @@ impl Backup<'_> {
                 checked_at: Instant::now(),
             }
         };
-        let (name, taken) = (series.next, clock::monotonic());
+        let name = series.next;
+        let mut upload = BackupUpload::begin(&target, name.location(), is_refused).await?;
+        let taken = clock::monotonic();
         let mut header = Header {
             format: FORMAT,
             taken_ms: clock::now_ms(),
@@ -175,10 +177,15 @@ impl Backup<'_> {
             start_number: self.kind.start_number,
             ..Header::default()
         };
-        let edits = source.take(name.number == 0, &mut header).await?;
-        let writer = RoundWriter::begin(context.registrar.secrets(), &name, &header)?;
-        let mut upload = BackupUpload::begin(&target, name.location(), is_refused).await?;
-        let bytes = match send(&mut upload, writer, edits).await {
+        let sent = async {
+            let edits = source.take(name.number == 0, &mut header).await?;
+            if matches!(name.stream, Stream::Association(_)) {
+                self.wait_for_registry().await;
+            }
+            let writer = RoundWriter::begin(context.registrar.secrets(), &name, &header)?;
+            send(&mut upload, writer, edits).await
+        };
+        let bytes = match sent.await {
             Ok(bytes) => upload.finish().await.map(|()| bytes)?,
             Err(error) => {
                 upload.abort().await;

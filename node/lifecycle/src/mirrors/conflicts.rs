@@ -8,14 +8,17 @@ use filegrid_store::{forgotten_uses_row, uses_forgotten_at};
 use filegrid_tree::{AssociationId, FileRow};
 
 use super::mirror::Mirror;
-use super::rows::{ConflictKind, ObjectRow, conflict_row, read_conflicts, read_progress};
+use super::rows::{
+    ConflictKind, OUTDATED, ObjectRow, conflict_row, damaged_object, read_conflicts, read_paths,
+    read_progress, row_key,
+};
 use super::settings::stopped_reason;
 use crate::context::LifecycleContext;
 use crate::holders::{awaits_search, has_lost_tree, search_key};
 use crate::object_info::ObjectInfo;
 
-/// Conflicts that are given up at a time.
-const OVERWRITTEN_MAX_COUNT: usize = 250;
+/// Conflicts that are noted or given up at a time.
+const STEP_MAX_COUNT: usize = 250;
 /// Time after the start for which rules wait for the mirrors to compare.
 ///
 /// A target that is down must not fill the disk.
@@ -75,6 +78,37 @@ impl Mirror {
         Ok(())
     }
 
+    /// Makes conflicts of some objects that the recovery has found outdated. Returns true if more may follow.
+    ///
+    /// A refresh would otherwise serve them as the present files, and so hide the loss.
+    pub(super) fn note_outdated(&mut self) -> Result<bool, Error> {
+        let Some(after) = self.bucket.outdated_after.take() else {
+            return Ok(false);
+        };
+        let (view, decode) = (self.context.client.view(), |row: &[u8]| {
+            ObjectRow::decode(row).ok_or_else(damaged_object)
+        });
+        for (path, object) in read_paths(
+            view.as_ref(),
+            (self.key, OUTDATED),
+            Some(&after),
+            STEP_MAX_COUNT,
+            decode,
+        )? {
+            if self.object(&path)?.is_none() {
+                self.put_object(&path, &object)?;
+                self.rows.put(
+                    conflict_row(self.key, &path),
+                    ConflictKind::Outdated.encode(false),
+                );
+                self.progress.conflicts += 1;
+            }
+            self.rows.remove(row_key(self.key, OUTDATED, &path))?;
+            self.bucket.outdated_after = Some(path);
+        }
+        Ok(self.bucket.outdated_after.is_some())
+    }
+
     /// Ends the links whose use an older `DATA` has forgotten.
     fn end_links(&mut self) -> Result<(), Error> {
         let association = self.key.association;
@@ -111,7 +145,7 @@ impl Mirror {
             return Ok(false);
         }
         let view = self.context.client.view();
-        let conflicts = read_conflicts(view.as_ref(), self.key, Some(&after), OVERWRITTEN_MAX_COUNT)?;
+        let conflicts = read_conflicts(view.as_ref(), self.key, Some(&after), STEP_MAX_COUNT)?;
         for (path, _) in &conflicts {
             // Its version was only the limit for the files that end the conflict.
             if self.conflict(path)?.is_some()
@@ -159,6 +193,7 @@ impl Mirror {
                     self.history.last_gap_start()
                 };
                 self.progress.finish_search(until);
+                self.bucket.outdated_after = Some(String::new());
             }
         }
         Ok(is_waiting)

@@ -32,11 +32,13 @@ use super::kind::{MirrorKind, StartedWith};
 use super::missing_files::{Doubt, MissingFile, MissingFiles};
 use super::pace::Pace;
 use super::progress::Progress;
+use super::round_gate::RoundGate;
 use super::rows::{
     ObjectRow, damaged_object, missing_row, object_row, progress_row, read_missing, read_progress,
 };
 use super::settings::{MirrorMode, MirrorSettings, MirroredFiles, settings_of};
 use super::status::{MirrorRequest, Snapshot};
+use crate::backups::ROUND_POLL;
 use crate::context::LifecycleContext;
 use crate::history::DataHistory;
 use crate::upload::Refusals;
@@ -76,6 +78,7 @@ pub(super) struct Mirror {
     pub(super) progress: Progress,
     pub(super) missing: MissingFiles,
     pub(super) pace: Pace,
+    pub(super) gate: RoundGate,
     /// Unused in other modes.
     pub(super) bucket: BucketState,
     pub(super) refusals: Refusals,
@@ -181,6 +184,7 @@ impl Mirror {
             last_event_at_start: context.events.last(association)?,
             missing: load_missing(&context, key)?,
             bucket: BucketState::new(&context, key),
+            gate: RoundGate::new(&context, association),
             late_contacts: 0,
             rows: RowBuffer::new(&context.events, key.association),
             context,
@@ -273,6 +277,9 @@ impl Mirror {
         } else if may_run && self.pace.active_max_count(now) > 0 {
             if self.has_room() {
                 has_more |= self.read_changes()?;
+                if self.gate.is_waiting() {
+                    wake = wake.min(now + ROUND_POLL);
+                }
             }
             has_more |= if self.is_bucket() {
                 self.advance_bucket(now)?

@@ -11,7 +11,7 @@
 //! | `settings` | settings, and the files that a mirror copies |
 //! | `event_effect`, `comparison`, `next_step` | decisions without I/O |
 //! | `ownership`, `conflicts` | objects that are not the mirror's to replace, or newer than `DATA` |
-//! | `missing_files`, `pace` | order and speed |
+//! | `missing_files`, `pace`, `round_gate` | order and speed, and events that wait for the backup |
 //! | `safety_stop` | limit of deletes |
 //! | `transfer` | requests to the target |
 //! | `bucket` | the mode in which the bucket holds the files; it replaces `next_step`, `ownership` and `transfer` |
@@ -31,6 +31,7 @@ mod ownership;
 mod pace;
 mod progress;
 mod reading;
+mod round_gate;
 mod rows;
 mod safety_stop;
 mod saved;
@@ -62,7 +63,7 @@ use crate::context::LifecycleContext;
 pub use self::bucket::{BucketStatus, check_bucket_places, find_dependents};
 pub(crate) use self::conflicts::{is_checking_age, older_data_reason};
 pub use self::rows::ConflictKind;
-pub(crate) use self::rows::{KnownObject, is_object_row, known_object};
+pub(crate) use self::rows::{KnownObject, is_object_row, known_object, outdated_row};
 pub(crate) use self::saved::{SavedMirror, SavedObject};
 pub use self::settings::{MirrorMode, MirrorSettings, MirroredFiles, bucket_directories, find_overlap};
 pub(crate) use self::settings::{find_overlap_at, mirrors_in_buckets};

@@ -8,7 +8,7 @@ use filegrid_files::events::directory_path;
 use filegrid_files::limits::{EVENTS_STEP_MAX_COUNT, EVENTS_STEP_TIMEOUT};
 use filegrid_store::{StoreError, StoredEvent};
 use filegrid_targets::TargetError;
-use filegrid_tree::{FileRow, Row, TreePath, View, lookup, walk};
+use filegrid_tree::{EventKind, FileRow, Row, TreePath, View, lookup, walk};
 use futures::{FutureExt as _, StreamExt as _};
 use object_store::ObjectMeta;
 use uuid::Uuid;
@@ -67,7 +67,15 @@ impl Mirror {
             if self.progress.directories.len() >= DIRECTORIES_MAX_COUNT || self.rows.is_full() {
                 return Ok(true);
             }
-            self.note_event(event)?;
+            let changed = ChangedPaths::of(&self.files, event);
+            let is_move = event.kind == EventKind::DirectoryMoved && !changed.directories.is_empty();
+            if !self
+                .gate
+                .admits((&self.context, &self.files), (event.sequence, page.last), is_move)
+            {
+                return Ok(false);
+            }
+            self.note_event(event, changed)?;
             if clock::monotonic() >= end {
                 break;
             }
@@ -76,8 +84,7 @@ impl Mirror {
         Ok(self.has_unread)
     }
 
-    fn note_event(&mut self, event: &StoredEvent) -> Result<(), Error> {
-        let changed = ChangedPaths::of(&self.files, event);
+    fn note_event(&mut self, event: &StoredEvent, changed: ChangedPaths) -> Result<(), Error> {
         let bytes = self.bucket.backlog.take(&self.files, event);
         // A recovered file has an object, which the mirror knows only after its listing.
         let may_be_sent = self.progress.is_after_search;

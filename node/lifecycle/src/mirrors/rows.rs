@@ -12,6 +12,7 @@
 //! | `f` | path | an object at the target, see [`ObjectRow`] |
 //! | `h` | key | a held object of a bucket mirror may exist; no value, or the time until which it may appear, as JSON |
 //! | `m` | path | a file whose object is missing or outdated: the [`MissingFile`] as JSON |
+//! | `o` | path | the recovery has found an earlier version of a lost file, which becomes a conflict: an [`ObjectRow`] |
 //! | `p` | | the [`Progress`] as JSON |
 //! | `q` | | the [queue](crate::cache::CacheQueue) of a bucket mirror |
 //! | `u` | path | time until which an unanswered request of a bucket mirror may arrive, as JSON |
@@ -34,11 +35,12 @@ use super::comparison::Page;
 use super::missing_files::MissingFile;
 use super::progress::Progress;
 use super::settings::MirroredFiles;
-use crate::object_info::plain_etag;
+use crate::object_info::{ObjectInfo, plain_etag};
 
 const CONFLICT: u8 = b'c';
 pub(super) const OBJECT: u8 = b'f';
 const MISSING: u8 = b'm';
+pub(super) const OUTDATED: u8 = b'o';
 const PROGRESS: u8 = b'p';
 pub(super) const MARKER: u8 = b'd';
 pub(super) const HELD: u8 = b'h';
@@ -68,6 +70,27 @@ pub(super) fn missing_row(key: JobKey, path: &str) -> Vec<u8> {
 /// Returns the key of a conflict.
 pub(super) fn conflict_row(key: JobKey, path: &str) -> Vec<u8> {
     row_key(key, CONFLICT, path)
+}
+
+/// Returns the row that tells a bucket mirror that the object of a path is an earlier version of a lost file.
+///
+/// `path` is that in the association's tree.
+pub(crate) fn outdated_row(
+    files: &MirroredFiles,
+    path: &str,
+    object: &ObjectInfo,
+) -> Option<(Vec<u8>, Vec<u8>)> {
+    let key = JobKey {
+        association: files.association,
+        id: files.mirror,
+    };
+    let object = ObjectRow {
+        version: 0,
+        size: object.size,
+        listing: 0,
+        etag: object.etag.clone(),
+    };
+    Some((row_key(key, OUTDATED, files.below(path)?), object.encode()))
 }
 
 /// Returns the key of the progress.
@@ -136,7 +159,7 @@ pub enum ConflictKind {
     OtherOwner = 2,
     /// A client has changed the file of a bucket mirror, and another program its object.
     BothChanged = 3,
-    /// A restore has lost the file of a bucket mirror, and the object has an earlier version.
+    /// The node has lost the file of a bucket mirror, and the object has an earlier version.
     Outdated = 4,
 }
 
@@ -164,7 +187,7 @@ impl ConflictKind {
                 "the object is newer than the data of the node, which may have started from a backup"
             }
             Self::BothChanged => "both the file and its object have changed",
-            Self::Outdated => "the object is an earlier version of a file that a restore has lost",
+            Self::Outdated => "the object is an earlier version of a file that the node has lost",
             Self::OtherOwner => "another association or mirror has written the object",
         }
     }

@@ -10,8 +10,8 @@ use filegrid_tree::{RemoteContent, TreePath, View};
 use super::bucket::held_prefix;
 use super::progress::Progress;
 use super::rows::{
-    ConflictKind, HELD, MARKER, OBJECT, ObjectRow, UNANSWERED, conflict_row, damaged_object, object_row,
-    progress_row, read_object, read_paths, read_progress, row_key,
+    ConflictKind, HELD, MARKER, OBJECT, OUTDATED, ObjectRow, UNANSWERED, conflict_row, damaged_object,
+    object_row, progress_row, read_conflicts, read_object, read_paths, read_progress, row_key,
 };
 use super::settings::MirroredFiles;
 use crate::object_key::object_key;
@@ -139,16 +139,6 @@ impl SavedMirror {
         );
     }
 
-    /// Lets a restored bucket mirror know the object at the path of a lost file, as a conflict.
-    ///
-    /// A refresh would otherwise serve it as the present file, and so hide the loss.
-    pub(crate) fn keep_outdated(&mut self, object: &SavedObject, batch: &mut KvBatch) {
-        self.keep(object, batch);
-        self.progress.conflicts += 1;
-        let path = self.files.below(&object.path).unwrap_or_default();
-        batch.put(conflict_row(self.key, path), ConflictKind::Outdated.encode(false));
-    }
-
     /// Lets it know a held object that is newer than the round.
     pub(crate) fn keep_held(&self, key: &str, batch: &mut KvBatch) {
         batch.put(row_key(self.key, HELD, key), Vec::new());
@@ -164,13 +154,20 @@ impl SavedMirror {
         is_lost: impl Fn(&str) -> bool,
         batch: &mut KvBatch,
     ) -> Result<(), Error> {
-        for letter in [MARKER, HELD, UNANSWERED] {
+        for letter in [MARKER, HELD, UNANSWERED, OUTDATED] {
             for (path, value) in read_paths(view, (self.key, letter), None, usize::MAX, |value| {
                 Ok(value.to_vec())
             })? {
                 if letter != UNANSWERED || !is_lost(&self.files.full_path(&path)) {
                     batch.put(row_key(self.key, letter, &path), value);
                 }
+            }
+        }
+        for (path, kind) in read_conflicts(view, self.key, None, usize::MAX)? {
+            if let Some(object) =
+                read_object(view, self.key, &path)?.filter(|_| kind == ConflictKind::Outdated)
+            {
+                batch.put(row_key(self.key, OUTDATED, &path), object.encode());
             }
         }
         batch.put(

@@ -103,6 +103,8 @@ pub struct MirroredFiles {
     pub prefix: String,
     /// True in the mode [`MirrorMode::Bucket`].
     pub is_bucket: bool,
+    /// False in the mode [`MirrorMode::Copy`], which keeps the object of a path that a file has left.
+    pub deletes: bool,
     /// Path of the directory without a slash at its end; empty for the root.
     top: String,
     filter: EventFilter,
@@ -160,6 +162,7 @@ impl MirroredFiles {
             directory,
             prefix,
             is_bucket: settings.mode == MirrorMode::Bucket,
+            deletes: settings.mode != MirrorMode::Copy,
             filter,
         })
     }

@@ -98,6 +98,15 @@ pub(super) fn has_version_of(object: &ObjectInfo, row: &FileRow) -> bool {
     object.version == Some(row.version) && object.may_have_content_of(row)
 }
 
+/// Returns true if an object has a version from before a file, or was written before the file if it names none.
+pub(super) fn is_earlier(object: &ObjectInfo, row: &FileRow) -> bool {
+    object
+        .version
+        .map_or(object.modified_ms <= ms_of(row.version), |version| {
+            version < row.version
+        })
+}
+
 /// Returns the time of a version in Unix milliseconds.
 pub(super) fn ms_of(version: u64) -> i64 {
     i64::try_from(version / 1000).unwrap_or(i64::MAX)

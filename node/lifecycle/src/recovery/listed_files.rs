@@ -246,8 +246,8 @@ impl TreeRecovery<'_> {
                     .version
                     .unwrap_or(crc32fast::hash(candidate.key.as_bytes()).into());
                 (file.path, file.replaces_below) = (source.lost_and_found(number), 0);
-            } else if source.proves_move(&object) {
-                self.note_later(&file);
+            } else {
+                self.note_later(&file, &object);
             }
             // A lost file with this version was moved here.
             return (Some(file), object.version.map(|version| (object.size, version)));

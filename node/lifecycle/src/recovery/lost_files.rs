@@ -17,12 +17,12 @@ use futures::{StreamExt as _, stream};
 use uuid::Uuid;
 
 use super::RecoveryError;
-use super::found_object::{ObjectAge, file_of, file_with, has_version_of, placed_ms};
+use super::found_object::{ObjectAge, file_of, file_with, has_version_of, is_earlier, placed_ms};
 use super::source::Source;
 use crate::backups::stored_contents::ContentId;
 use crate::context::LifecycleContext;
 use crate::history::DataHistory;
-use crate::mirrors::Mirrors;
+use crate::mirrors::{Mirrors, outdated_row};
 use crate::object_info::ObjectInfo;
 use crate::object_key::parse_archive_key;
 
@@ -103,6 +103,8 @@ pub(super) struct TreeRecovery<'a> {
     pub(super) missing: RefCell<MissingContents>,
     /// Files that were found at a later path than their upload, by their versions.
     pub(super) moved: RefCell<BTreeMap<u64, Vec<RecoveredFile>>>,
+    /// Unwritten rows that tell bucket mirrors of their outdated objects.
+    pub(super) outdated: RefCell<Vec<(Vec<u8>, Option<Vec<u8>>)>>,
     pub(super) summary: Summary,
 }
 
@@ -121,7 +123,9 @@ enum Relation {
     Later,
     /// It may have come later, but has neither a version nor a time that tells.
     Undated,
-    /// It is outdated, or cannot be read.
+    /// It has an earlier version of the path.
+    Earlier,
+    /// Another program has changed it, or it cannot be read.
     Other,
 }
 
@@ -207,6 +211,9 @@ impl TreeRecovery<'_> {
             found.ok_or((path, row))
         });
         let found: Vec<_> = lookups.buffered(LOOKUPS_MAX_COUNT).collect().await;
+        for rows in self.outdated.take().chunks(FILES_MAX_COUNT) {
+            self.context.events.write(self.association, rows.to_vec()).await?;
+        }
         let mut files = Vec::new();
         for found in found {
             match found {
@@ -246,15 +253,22 @@ impl TreeRecovery<'_> {
                     later = Some((object, location));
                 }
                 Relation::Undated => undated = undated.or(Some((object, location))),
-                Relation::Later | Relation::Other => {}
+                Relation::Earlier if source.is_bucket() && source.loss.is_some() => {
+                    let noted = source
+                        .mirror
+                        .as_ref()
+                        .and_then(|mirror| outdated_row(mirror, path.as_str(), &object));
+                    self.outdated
+                        .borrow_mut()
+                        .extend(noted.map(|(key, value)| (key, Some(value))));
+                }
+                Relation::Later | Relation::Earlier | Relation::Other => {}
             }
         }
         // A mirror with the known file outweighs a guess. The other one then lists its object as a conflict.
         if let Some((object, location)) = later.or(undated.filter(|_| same.is_none())) {
             let file = file_of(&object, path.clone(), location);
-            if self.sources.iter().any(|source| source.proves_move(&object)) {
-                self.note_later(&file);
-            }
+            self.note_later(&file, &object);
             return Some(file);
         }
         if same.is_none() && row.size > 0 && !row.is_remote() {
@@ -329,6 +343,7 @@ impl TreeRecovery<'_> {
             (true, _) => Relation::Same,
             (false, true) if !is_dated => Relation::Undated,
             (false, true) => Relation::Later,
+            (false, false) if is_earlier(object, row) => Relation::Earlier,
             (false, false) => Relation::Other,
         }
     }

@@ -295,6 +295,7 @@ impl Recovery {
             history,
             missing: Default::default(),
             moved: Default::default(),
+            outdated: Default::default(),
             summary: Summary::default(),
         };
         // Without a target, no content can be found.

@@ -10,19 +10,40 @@ use filegrid_tree::{Command, FileRow, Protocol, RecoveredFile, RemoveKind, Row, 
 use super::RecoveryError;
 use super::found_object::file_with;
 use super::lost_files::TreeRecovery;
+use super::source::Source;
+use crate::mirrors::MirroredFiles;
+use crate::object_info::ObjectInfo;
 
 /// Moves that one search follows: some 40 MB. Further files keep their old paths too.
 const MOVED_MAX_COUNT: usize = 100_000;
 
 impl TreeRecovery<'_> {
-    /// Notes a file that came to its path in the lost period.
-    pub(super) fn note_later(&self, file: &RecoveredFile) {
-        let mut moved = self.moved.borrow_mut();
+    /// Notes a file that came to its path in the lost period, if its object may prove a move.
+    ///
+    /// Each object of a copied bucket looks late, also one that another mirror or the mode `copy` has left behind.
+    pub(super) fn note_later(&self, file: &RecoveredFile, object: &ObjectInfo) {
+        let (mut moved, writer) = (
+            self.moved.borrow_mut(),
+            object.owner.and_then(|owner| owner.mirror),
+        );
         if let Some(version) = file.version.filter(|version| !self.history.is_in_gap(*version))
+            && self
+                .witness_of(file)
+                .is_some_and(|(_, mirror)| mirror.deletes && writer == Some(mirror.mirror))
             && moved.len() < MOVED_MAX_COUNT
         {
             moved.entry(version).or_default().push(file.clone());
         }
+    }
+
+    /// Returns the mirror in which a file was found under its own name.
+    fn witness_of(&self, file: &RecoveredFile) -> Option<(&Source, &MirroredFiles)> {
+        self.sources.iter().find_map(|source| {
+            let (mirror, at) = source.mirror.as_ref().zip(file.remote.as_ref())?;
+            let is_its_object =
+                at.target == *mirror.target.as_bytes() && mirror.key_of(file.path.as_str())?.ok()? == at.key;
+            is_its_object.then_some((source, mirror))
+        })
     }
 
     /// Finds the old paths in the tree of the metadata cluster, which also has the lost files.
@@ -57,24 +78,20 @@ impl TreeRecovery<'_> {
     ///
     /// A user can store an object with any version at its own target, so only a mirror of both paths counts.
     async fn has_seen_move(&self, path: &TreePath, later: &RecoveredFile) -> bool {
-        let witness = self.sources.iter().find_map(|source| {
-            let (mirror, at) = source.mirror.as_ref().zip(later.remote.as_ref())?;
-            let is_its_object =
-                at.target == *mirror.target.as_bytes() && mirror.key_of(later.path.as_str())?.ok()? == at.key;
-            (is_its_object && path.starts_with(&mirror.directory))
-                .then(|| (source, mirror.key_of(path.as_str()), &at.key))
-        });
-        let Some((source, old_key, new_key)) = witness else {
+        let witness = self
+            .witness_of(later)
+            .filter(|(_, mirror)| path.starts_with(&mirror.directory));
+        let Some(((source, mirror), new)) = witness.zip(later.remote.as_ref()) else {
             return false;
         };
-        let old = match old_key {
+        let old = match mirror.key_of(path.as_str()) {
             Some(Ok(key)) => source.find(&key).await.filter(|old| old.version == later.version),
             Some(Err(_)) | None => None,
         };
         match old {
             // After a change of the mirror's `path`, it is the other object that is outdated.
             Some(old) => source
-                .find(new_key)
+                .find(&new.key)
                 .await
                 .is_some_and(|new| new.modified_ms > old.modified_ms),
             None => !source.has_failed(),

@@ -20,7 +20,7 @@ use uuid::Uuid;
 use super::found_object::LostPeriod;
 use crate::context::LifecycleContext;
 use crate::history::DataHistory;
-use crate::mirrors::{MirrorMode, MirrorSettings, MirroredFiles};
+use crate::mirrors::MirroredFiles;
 use crate::object_info::{ObjectInfo, ObjectOwner};
 use crate::upload::{TransferError, has_content_of};
 
@@ -107,8 +107,6 @@ pub(super) struct Source {
     archived_roots: Vec<TreePath>,
     /// True if the target also serves users beyond that root.
     is_shared: bool,
-    /// True for a mirror that deletes the object of a path which a file has left.
-    deletes: bool,
     /// Loss whose period has not been searched here yet.
     pub(super) loss: Option<LostPeriod>,
     /// True if a user wants the objects that are newer than the data of the node.
@@ -151,8 +149,6 @@ impl Source {
                 root,
                 archived_roots,
                 is_shared,
-                deletes: serde_json::from_str::<MirrorSettings>(&resource.settings)
-                    .is_ok_and(|settings| is_mirror && settings.mode != MirrorMode::Copy),
                 loss: None,
                 is_requested: false,
                 has_failed: Cell::new(false),
@@ -237,13 +233,6 @@ impl Source {
                 (None, Some(version)) => history.is_in_gap(version),
                 (None, None) => history.has_gap_between(from_ms, to_ms),
             }
-    }
-
-    /// Returns true if a late object with an old version proves that its file was moved.
-    ///
-    /// Each object of a copied bucket looks late, also one that another mirror or the mode `copy` has left behind.
-    pub(super) fn proves_move(&self, object: &ObjectInfo) -> bool {
-        self.deletes && object.owner.is_some_and(|owner| owner.mirror == Some(self.id))
     }
 
     /// Returns the path for a file that cannot have its own, by a number that identifies it.

@@ -291,9 +291,6 @@ impl<'a, 'o> Locator<'a, 'o> {
             while let Some(objects) = mirror.next_objects(self.saved, &mut after)? {
                 for object in &objects {
                     if lost.contains(&object.path) {
-                        if mirror.files.is_bucket {
-                            mirror.keep_outdated(object, rows.batch()?);
-                        }
                         continue;
                     }
                     // Any other object may be the previous version of a lost file, from before a move.

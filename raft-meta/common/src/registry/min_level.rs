@@ -7,6 +7,7 @@
 use serde_json::Value;
 
 use super::limits::is_default;
+use super::resource::has_bucket_mode;
 use super::{
     ASSOCIATION_OWNER, Access, AccountChange, AccountLogins, AssociationChange, Author, ConfigurationChange,
     ConsoleRole, Edit, FileRights, GroupChange, Invitation, Issuer, IssuerId, Limits, LimitsChange,
@@ -361,7 +362,7 @@ fn of_settings(settings: &str) -> Level {
     let has_key = |key: &&str| settings.contains(&format!("\"{key}\":"));
     if_set(&SETTINGS_OF_V0_4.iter().any(has_key), Level::V0_4)
         .max(if_set(&SETTINGS_OF_V0_5.iter().any(has_key), Level::V0_5))
-        .max(if_set(&settings.contains(r#""mode":"bucket""#), Level::V0_5))
+        .max(if_set(&has_bucket_mode(settings), Level::V0_5))
         .max(of_steps_and_keys(settings))
 }
 

@@ -141,7 +141,7 @@ impl Resource {
     /// Returns true for a mirror with the mode `bucket`.
     #[must_use]
     pub fn is_bucket_mirror(&self) -> bool {
-        self.kind == ResourceKind::Mirror && self.settings.contains(r#""mode":"bucket""#)
+        self.kind == ResourceKind::Mirror && has_bucket_mode(&self.settings)
     }
 
     /// Returns true if an association owns the resource, or the operator offers it to that association.
@@ -150,6 +150,11 @@ impl Resource {
         self.association == association
             || (self.association.is_nil() && self.reserved_for().is_none_or(|only| only == association))
     }
+}
+
+/// Returns true if settings in compact JSON have the mode `bucket`. A quote inside a text is escaped.
+pub(super) fn has_bucket_mode(settings: &str) -> bool {
+    settings.contains(r#""mode":"bucket""#)
 }
 
 /// New values of a resource; `None` keeps the old one.

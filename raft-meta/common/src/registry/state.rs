@@ -139,7 +139,13 @@ impl Registry {
     /// Returns an association.
     #[must_use]
     pub fn association_state(&self, key: AssociationId) -> Option<&AssociationState> {
-        self.tenants.get(&key).map(|tenant| &**tenant)
+        self.shared_state(key).map(Arc::as_ref)
+    }
+
+    /// Works like [`Registry::association_state`]. Later registries share the pointer until the association changes.
+    #[must_use]
+    pub fn shared_state(&self, key: AssociationId) -> Option<&Arc<AssociationState>> {
+        self.tenants.get(&key)
     }
 
     /// Returns all associations, sorted by key.

@@ -102,6 +102,8 @@ pub(super) struct BucketState {
     pub next_measurement: Instant,
     /// True if other mirrors must learn of files that have no events.
     pub has_unannounced: bool,
+    /// Path after which the recovery may have noted outdated objects.
+    pub outdated_after: Option<String>,
 }
 
 impl BucketState {
@@ -117,6 +119,7 @@ impl BucketState {
             status: BucketStatus::default(),
             next_measurement: now,
             has_unannounced: false,
+            outdated_after: Some(String::new()),
         }
     }
 }
@@ -141,6 +144,9 @@ impl Mirror {
         let Some(bucket) = self.bucket.open.clone().filter(|_| !self.rows.is_full()) else {
             return Ok(false);
         };
+        if self.note_outdated()? {
+            return Ok(true);
+        }
         Ok(self.begin_steps(now)?
             | self.evict_next(&bucket, now)?
             | self.refresh_next(&bucket, now)?

@@ -41,7 +41,7 @@ pub fn check_bucket_places(registry: &Registry, new: &Resource) -> Result<(), Er
         return Ok(());
     }
     if new.kind != ResourceKind::Target {
-        return if is_bucket_mirror(new) {
+        return if new.is_bucket_mirror() {
             check_place(registry, new)
         } else {
             Ok(())
@@ -59,7 +59,7 @@ pub fn check_bucket_places(registry: &Registry, new: &Resource) -> Result<(), Er
     changed.put(RowChange::Put(Row::Resource(new.clone().into())));
     for mirror in registry
         .resources()
-        .filter(|mirror| is_concerned(mirror) && is_bucket_mirror(mirror))
+        .filter(|mirror| is_concerned(mirror) && mirror.is_bucket_mirror())
     {
         if let Err(error) = check_place(&changed, mirror)
             && check_place(registry, mirror).is_ok()
@@ -78,11 +78,6 @@ pub fn check_bucket_places(registry: &Registry, new: &Resource) -> Result<(), Er
         }
     }
     Ok(())
-}
-
-fn is_bucket_mirror(resource: &Resource) -> bool {
-    resource.kind == ResourceKind::Mirror
-        && settings_of(resource).is_ok_and(|settings| settings.mode == MirrorMode::Bucket)
 }
 
 fn refuse(code: ErrorCode, field: &str, reason: &str) -> Result<(), Error> {
@@ -189,7 +184,7 @@ impl Mirrors {
     /// If the tree cannot be read.
     pub fn uses_bucket(&self, mirror: &Resource) -> Result<bool, Error> {
         let is_active = || with_progress(&self.0, JobKey::of(mirror), |progress| progress.bucket.is_active);
-        Ok(is_bucket_mirror(mirror) || is_active()?)
+        Ok(mirror.is_bucket_mirror() || is_active()?)
     }
 
     /// Checks the effects of a new or changed resource on the mirrors. `registry` lacks the change.
@@ -216,7 +211,7 @@ impl Mirrors {
             return Ok(());
         }
         let mut effects = Vec::new();
-        if let Some(old) = old.filter(|old| files.is_bucket && !is_bucket_mirror(old)) {
+        if let Some(old) = old.filter(|old| files.is_bucket && !old.is_bucket_mirror()) {
             let mode = settings_of(old)?.mode;
             let reason = with_progress(&self.0, JobKey::of(old), |progress| {
                 surplus_reason(progress, mode)
@@ -240,7 +235,7 @@ impl Mirrors {
                     "path",
                     format!("the mirror {id} would download its files from the bucket"),
                 ));
-            } else if is_bucket_mirror(other) {
+            } else if other.is_bucket_mirror() {
                 effects.push((
                     "path",
                     format!("this mirror would download its files from the bucket of the mirror {id}"),

@@ -1,0 +1,162 @@
+//! No file returns from a bucket without the closed folder that was created for it in the last seconds.
+
+use std::sync::Arc;
+
+use filegrid_harness::ftp::{Ftp, PASSWORD};
+use filegrid_harness::{Server, poll};
+use serde_json::{Value, json};
+
+use super::bucket::Bucket;
+use super::kit::{RecoveryKit, SETTINGS};
+use super::requests::{
+    create, download, pause, protect, put, rename, send, wait_until_mirrored, wait_until_saved,
+};
+
+const SECRET: &str = "/team/project/hr/salaries";
+
+/// A server whose account `bob` sees `/team` without `project/hr`.
+struct Office {
+    node: Server,
+    bucket: Arc<Bucket>,
+}
+
+fn closed(names: &[&str]) -> Value {
+    names
+        .iter()
+        .map(|name| json!({"name": name, "rights": []}))
+        .collect()
+}
+
+impl Office {
+    /// Starts a server with a mirror of this mode, or with protection alone. Its registry takes long to save.
+    fn start(mode: Option<&str>) -> Self {
+        let (bucket, mut node) = (Bucket::start(), Server::start_with(&SETTINGS));
+        node.allow_log("backup");
+        put(&node, &[SECRET, "/team/menu"]);
+        let bob = json!({
+            "Username": "bob", "Password": PASSWORD, "Chroot": "/team", "AccessRights": "RO",
+            "Folders": closed(&["project/hr"]),
+        });
+        node.call("/ftpaccounts/create", bob);
+        if let Some(mode) = mode {
+            let target = create(&node, "/targets", &bucket.target());
+            create(
+                &node,
+                "/mirrors",
+                &json!({"path": "/", "mode": mode, "target": target}),
+            );
+            wait_until_mirrored(&node);
+            wait_until_saved(&node);
+        } else {
+            protect(&node, &bucket);
+        }
+        bucket.refuse(|key, _| {
+            let stream = key
+                .strip_prefix(".filegrid/state/")
+                .and_then(|rest| rest.split('/').next());
+            if stream.is_some_and(|stream| !stream.contains('-')) {
+                pause(5);
+            }
+            key.starts_with(".filegrid/backups/")
+        });
+        Self { node, bucket }
+    }
+
+    fn close(&self, names: &[&str]) {
+        send(
+            &self.node,
+            "PATCH",
+            "/ftpaccounts",
+            &json!({"Id": 1, "Folders": closed(names)}),
+        );
+    }
+
+    /// Loses the server as soon as the bucket meets a condition, and returns the restored one.
+    fn lose_when(self, condition: impl Fn(&Bucket) -> bool) -> Self {
+        let kit = RecoveryKit::new(&self.node, &self.bucket);
+        poll(|| condition(&self.bucket));
+        // A slow request would still arrive after the loss.
+        self.bucket.refuse(|_, _| true);
+        drop(self.node);
+        let restored = kit.restore(&[]);
+        self.bucket.refuse(|_, _| false);
+        let node = kit.start(restored, &[]);
+        Self { node, ..self }
+    }
+}
+
+#[track_caller]
+fn assert_hidden(node: &Server, path: &str, content: &str) {
+    assert_eq!(download(node, &node.token, &format!("/team{path}")), content);
+    let mut bob = Ftp::login_as(node, "bob");
+    bob.expect("SIZE /menu", 213);
+    bob.expect(&format!("SIZE {path}"), 550);
+}
+
+fn assert_renamed_folder_stays_closed(mode: &str) {
+    let office = Office::start(Some(mode));
+    office.close(&["project/hr", "plan/hr"]);
+    rename(&office.node, "/team/project", "/team/plan");
+    let Office {
+        node,
+        bucket: _bucket,
+    } = office.lose_when(|bucket| bucket.store.content(&SECRET[1..]).is_none());
+    assert_hidden(&node, "/plan/hr/salaries", SECRET);
+    assert_eq!(node.get(SECRET).status, 404);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_folder_that_a_mirror_has_renamed_stays_closed() {
+    assert_renamed_folder_stays_closed("mirror");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_folder_that_a_bucket_mirror_has_renamed_stays_closed() {
+    assert_renamed_folder_stays_closed("bucket");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_folder_that_a_round_has_renamed_stays_closed() {
+    let office = Office::start(None);
+    let association = office.node.association().to_owned();
+    let count = office.bucket.rounds(&association).len();
+    // The next round is then due before the registry is saved.
+    pause(10);
+    office.close(&["project/hr", "plan/hr"]);
+    rename(&office.node, "/team/project", "/team/plan");
+    let Office {
+        node,
+        bucket: _bucket,
+    } = office.lose_when(|bucket| bucket.rounds(&association).len() > count);
+    assert_hidden(&node, "/plan/hr/salaries", SECRET);
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_upload_to_a_folder_that_was_just_closed_stays_hidden() {
+    let office = Office::start(Some("mirror"));
+    office.close(&["project/hr", "board"]);
+    put(&office.node, &["/team/board/minutes"]);
+    let Office {
+        node,
+        bucket: _bucket,
+    } = office.lose_when(|bucket| bucket.store.content("team/board/minutes").is_some());
+    assert_hidden(&node, "/board/minutes", "/team/board/minutes");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_closed_folder_that_has_left_the_root_cannot_return_under_another_name() {
+    let office = Office::start(Some("mirror"));
+    rename(&office.node, "/team/project", "/parked");
+    let Office {
+        node,
+        bucket: _bucket,
+    } = office.lose_when(|bucket| bucket.store.content(&SECRET[1..]).is_none());
+    assert_eq!(download(&node, &node.token, "/parked/hr/salaries"), SECRET);
+    let back = json!({"Movelist": [{"from": "/parked", "to": "/team/back"}]});
+    assert_eq!(node.json(&node.token, "/api/move", &back).status, 409);
+}
