@@ -1,4 +1,6 @@
 //! Client of the operator's API, which each node has at its address `admin`.
+//!
+//! `filegridctl` repeats queries, but no changes, because a repeated request could create a second user.
 
 use std::io::ErrorKind;
 use std::net::{TcpStream, ToSocketAddrs as _};

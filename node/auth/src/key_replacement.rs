@@ -5,6 +5,11 @@
 //! 3. The operator removes the old key from the files, once the URLs that it has sealed have expired.
 //!
 //! URLs of share links may never expire. The registry therefore keeps the key that was derived for them.
+//!
+//! Keys travel only by files. A new key that is sent under the old one would reach a thief with the next backup.
+//!
+//! The registry names the current key, and only once all nodes have announced it. With the order of lines as the
+//! choice, one early edit would seal secrets that other nodes cannot read.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,8 @@
 //! Tokens of the operator's API. They are random, so storing their SHA-256 is as safe as a slow hash.
+//!
+//! A login to the console has no row in the registry. Its token is encrypted, and nothing asks the provider again, so
+//! it lasts only a working day of 8 hours. Any change of the provider ends it, since the rules may differ. Its name is
+//! `sso:NAME`, which no named operator can have.
 
 use std::path::Path;
 

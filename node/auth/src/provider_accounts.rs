@@ -1,4 +1,12 @@
 //! Logins of people whom a provider of single sign-on has confirmed.
+//!
+//! An account belongs to issuer and `sub`, and keeps its name. Providers reassign names, and a new name would change
+//! the person's logins and `/home/{name}`.
+//!
+//! Such an account has no second factor, because the provider checks that.
+//!
+//! An account stores the groups of its last login, so that a change of the rules applies without a login. It also
+//! stores its text for `{name}`, so that a rename neither moves its directory nor frees it for a namesake.
 
 use std::net::IpAddr;
 use std::sync::Arc;

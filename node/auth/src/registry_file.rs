@@ -3,6 +3,9 @@
 //! A change is durable before it applies, so a node that is killed restarts with the same registry. When a
 //! change file is large, `registry.json` is rewritten. New changes go to the other change file meanwhile, and
 //! the large one is removed afterwards.
+//!
+//! The time without contact to the cluster counts from the modification time of `registry.json`, so a restart does not
+//! extend it.
 
 use std::fs::{File, OpenOptions};
 use std::io::{ErrorKind, Write as _};

@@ -2,6 +2,8 @@
 //!
 //! Each is a file in `DATA/registry.inbox`. The node submits them to the metadata cluster, now or after its
 //! next start.
+//!
+//! So `filegrid add-user` needs no certificate, and works while the node or the cluster is away.
 
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt as _;

@@ -1,4 +1,6 @@
 //! Second factor: recovery codes, and those of RFC 6238 with its defaults, which all apps support.
+//!
+//! A used code is a write to the registry, so it works once in the cluster. Such logins therefore need a leader.
 
 use std::net::{IpAddr, Ipv6Addr};
 

@@ -1,4 +1,8 @@
 //! Settings of a provider, as the registry stores them and clients see them.
+//!
+//! An issuer needs `https`, except on loopback. The client's secret and the keys that verify tokens pass through it.
+//!
+//! `recheckDays` has no value for never, so the keys of a person who has left always lapse.
 
 use std::net::IpAddr;
 

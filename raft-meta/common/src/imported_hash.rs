@@ -2,6 +2,9 @@
 //!
 //! An imported account logs in with its old password. The node then replaces the hash by its own, so each hash is
 //! verified here until the first login.
+//!
+//! Wrapping all hashes in Argon2 would slow the import, and the old method would still have to be computed. Hashes that
+//! take more than about a second are refused, because a few logins could occupy all threads.
 
 use std::num::NonZeroU32;
 use std::str::FromStr as _;

@@ -2,6 +2,9 @@
 //!
 //! The registry accepts only lines of OpenSSH: members of different versions must apply a command in the same way.
 //! So keys are converted before they become part of a command, which also keeps private keys out of the Raft log.
+//!
+//! A further type of key needs a cluster version: P-384 and P-521 need 0.4. Keys with options are refused, since they
+//! would lose their limits.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

@@ -2,6 +2,8 @@
 //!
 //! The leader keeps the recent outcomes, in memory only. A new leader begins with none; nodes keep what they
 //! have received.
+//!
+//! A replicated write for each failed login would let attackers fill the Raft log.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -1,4 +1,6 @@
 //! Replication of the registry from members to nodes.
+//!
+//! A member without contact to the leader never confirms a position of the registry as current.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use filegrid_common::registry::{Registry, RegistryPosition, Row, RowChange, decode};

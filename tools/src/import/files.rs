@@ -1,4 +1,7 @@
 //! Import of a directory of files: a [push](crate::transfer) by a temporary API user.
+//!
+//! The API user expires within an hour after an interruption. With it, the operator's API needs no right to act for an
+//! association.
 
 use std::path::Path;
 use std::sync::mpsc::{RecvTimeoutError, channel};

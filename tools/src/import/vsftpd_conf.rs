@@ -1,4 +1,7 @@
 //! Configuration of vsftpd: rights, rates and bans of its users.
+//!
+//! An import turns on `ConvertAscii` only if the other server converted in both directions. The option covers uploads
+//! and downloads, and a conversion that nobody expects damages binary files.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -2,6 +2,9 @@
 //!
 //! An account stores its one open link, and the sealed token contains the link's ID. Below cluster version 0.5 nothing
 //! is stored, and the token contains a digest of the account's password hash, address and rights instead.
+//!
+//! A reset is stored after the response, and only within the limits of its mail. So a stranger can neither fill the
+//! Raft log nor tell from the response time that an account exists.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

@@ -1,6 +1,12 @@
 //! `/admin`: REST API of the operator, on a listener of its own. Requests need an operator's token.
 //!
 //! The listener also serves the console, a page that uses this API.
+//!
+//! The API has its own connections and thread, so it works while clients flood the node. One port serves TLS and plain
+//! text, so that `curl` on loopback needs no certificate.
+//!
+//! The console has no routes of its own, so scripts can do all that it does. It keeps the token in the storage of its
+//! tab, because browsers would send a cookie to the clients' port too.
 
 mod accounts;
 mod associations;

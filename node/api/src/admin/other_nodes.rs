@@ -1,4 +1,7 @@
 //! Requests of the operator that need the other nodes too.
+//!
+//! Any node replies for the whole cluster, with null for the values of a node that is down. Relaying the whole request
+//! would fail just when an operator needs the rest.
 
 use std::collections::{BTreeSet, HashMap};
 

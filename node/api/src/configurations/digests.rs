@@ -2,6 +2,9 @@
 //!
 //! Each configuration has a random key, which the registry stores sealed. So a backup does not help to guess a
 //! password, and the digests outlast a replacement of the secrets key.
+//!
+//! Secrets are compared with those last applied, not with the stored ones. A comparison with Argon2 hashes would take
+//! seconds, and would undo a password that its owner has changed.
 
 use std::collections::BTreeMap;
 

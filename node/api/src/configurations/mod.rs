@@ -4,6 +4,8 @@
 //! 2. `plan` lets each [section](section::Section) turn its objects into commands, with the code of their own routes.
 //!    It applies these to a copy of the registry, and checks each object against the result.
 //! 3. `commit` sends them as one command, unless the request is a dry run.
+//!
+//! Members resolve the contained commands again, so no rule exists twice.
 
 mod commit;
 mod digests;

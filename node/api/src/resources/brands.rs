@@ -1,4 +1,6 @@
 //! `/brands`: name and logo of an association, which its pages show.
+//!
+//! A brand needs the root `/`, because the pages of the whole association show it.
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;

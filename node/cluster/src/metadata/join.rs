@@ -1,4 +1,6 @@
 //! First start of a node with a cluster, which may already have a registry.
+//!
+//! The first start of a node needs its cluster, or it would print a token that the cluster does not accept.
 
 use std::time::Duration;
 

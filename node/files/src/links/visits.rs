@@ -4,6 +4,8 @@
 //! make for a URL, and is taken back. The previews of a link add up, whoever makes them and in whatever archive. The
 //! client can get the rest in ranges.
 //!
+//! Counting at the last byte could be evaded, and counting at the first would let previews use up the link.
+//!
 //! # Layout
 //!
 //! A counted download by a link with a limit has a row, so that it can continue after a restart: `w`, `v`, association

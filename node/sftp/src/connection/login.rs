@@ -1,4 +1,6 @@
 //! Logins of an SSH connection, by password, key or both.
+//!
+//! With `RequireKeyAndPassword` the key comes first, so a client without the key cannot test passwords by SSH.
 
 use std::io;
 

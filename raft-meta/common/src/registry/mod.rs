@@ -5,6 +5,9 @@
 //! set or remove, or a [`RegistryError`]. Copies that apply the same rows in the same order are equal.
 //!
 //! Every member and node holds the whole registry in memory. Rows are what is stored and sent.
+//!
+//! An account takes some 500 bytes. Commands contain all random values and times. Rows and commands are JSON, because
+//! other versions must read them.
 
 mod account;
 mod association;

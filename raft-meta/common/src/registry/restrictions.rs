@@ -1,4 +1,7 @@
 //! Restrictions of an account: until when, over which protocols and with which file names it works.
+//!
+//! `StrictNames` exists because SFTPGo's patterns also block downloads. An import could otherwise only disable such
+//! accounts, or let them read more.
 
 use std::collections::BTreeSet;
 

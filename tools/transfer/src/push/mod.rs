@@ -7,6 +7,9 @@
 //! | `form`, `resumable`, `records` | uploads in one request and in several |
 //! | `publish`, `journal` | idempotency keys, and the removal of sources |
 //! | `lock` | exclusion of a second push |
+//!
+//! A push sends hundreds of small files in one form, which is one change and one flush. It compares the directory with
+//! `list/tree` in one pass, so its memory does not grow with the number of files.
 
 mod files;
 mod form;

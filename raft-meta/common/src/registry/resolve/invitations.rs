@@ -1,4 +1,6 @@
 //! Rules that end an invitation with its issuer.
+//!
+//! The command that takes an issuer's rights also removes its invitations, so undoing that change revives no link.
 
 use filegrid_tree::{AssociationId, TreePath};
 use uuid::Uuid;
