@@ -1,4 +1,7 @@
 //! File in which a node, a member or `filegridctl` remembers the members of its cluster.
+//!
+//! A remembered list of members ends with a change of the configuration. After a restore or a rescue, the remembered
+//! members may still run the old cluster.
 
 use std::fs::File;
 use std::io::{self, Write as _};

@@ -3,6 +3,8 @@
 //! The member begins empty, and the node of its machine sends it accounts, groups and tree. The member then makes the
 //! replicas of that node primary.
 //!
+//! The old state is not used, because that of a learner may be much older than the copy of the node.
+//!
 //! # Crash
 //!
 //! The request stays in the data directory until the last step is done, and each step can be repeated. The old state of

@@ -1,4 +1,7 @@
 //! Runs a member: Raft with its log and listener, the state machine, and the services.
+//!
+//! A member runs on one thread, beside that of its log. A command passes a dozen tasks, and waking another thread for
+//! each would take longer than the work.
 
 use std::fs::File;
 use std::path::PathBuf;

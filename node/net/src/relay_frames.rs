@@ -1,5 +1,7 @@
 //! Frames of an FTP session between two nodes: commands, replies and file data on one connection.
 //!
+//! A connection for each transfer would need a token, and lose the order.
+//!
 //! # Layout
 //!
 //! Kind (1 byte), length (2 bytes, little endian), payload.

@@ -1,6 +1,9 @@
 //! Creates the data directory of a member from a backup.
 //!
 //! The restored members form a new cluster, which continues from the state of the backup.
+//!
+//! Its first entry is named after the checksum of the backup, so that members restored from different backups are not
+//! taken for equal.
 
 use std::collections::BTreeMap;
 use std::fs::File;

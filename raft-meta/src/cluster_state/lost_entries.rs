@@ -1,4 +1,6 @@
 //! Lost entries: the cluster has them, their home node does not. They are listed and never deleted.
+//!
+//! The mark of a lost entry refers to directory and name, so it stays correct when a parent is renamed.
 
 use std::collections::BTreeSet;
 

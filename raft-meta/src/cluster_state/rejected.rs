@@ -1,4 +1,6 @@
 //! Lists rejected changes and their reasons for the operator.
+//!
+//! Rejected changes are stored and counted, not logged, because all members apply them, and again after a restart.
 
 use filegrid_tree::{MemberRowKind, View};
 use serde::{Deserialize, Serialize};

@@ -5,6 +5,8 @@
 //! Entries can be read as soon as they are appended, before they are durable.
 //!
 //! The first failed write fences the log. It is never retried.
+//!
+//! The vote is a record of the log, so there is no second file to keep consistent.
 
 pub mod disk;
 mod index;

@@ -1,6 +1,10 @@
 //! Row ranges and their digests, to compare the tree of a node with the cluster's.
 //!
 //! All layouts are little endian.
+//!
+//! Digests cover ranges of rows at a fixed sequence. So each difference is real, however busy the node is, and members
+//! need not keep old rows. A digest is a CRC32 and a count. It detects errors, not attacks: an attacker could ship any
+//! change anyway.
 
 use std::ops::ControlFlow;
 

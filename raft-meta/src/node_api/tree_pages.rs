@@ -1,4 +1,6 @@
 //! Pages of the tree, which members return to nodes.
+//!
+//! Members keep no state between the pages of a listing, so slow readers cost nothing.
 
 use std::ops::ControlFlow;
 

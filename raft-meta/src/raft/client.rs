@@ -1,4 +1,11 @@
 //! Client of the metadata cluster for nodes and operators.
+//!
+//! A silent member is abandoned, since its system may still acknowledge packets: after 4 seconds if it replies to no
+//! ping and there are others, otherwise after 12. The last request may have been executed, so only messages with a
+//! sequence are repeated.
+//!
+//! Another member forwards requests to a silent leader, so a node works as long as it reaches one member of the
+//! majority.
 
 use std::time::Duration;
 

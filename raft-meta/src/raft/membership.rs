@@ -1,4 +1,8 @@
 //! Adding, promoting and removing members, and transfer of leadership.
+//!
+//! The leader hands over by an election that it requests, because openraft has no transfer. It stops proposing, and the
+//! chosen member stands for election once it has all entries. Followers grant no vote during their lease, but the
+//! leader does, which is a majority of three. With more voters, the leader first sends no heartbeats for a lease.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,6 +1,8 @@
 //! Runs a member of the cluster: Raft with this crate's log, RPC and state machine.
 //!
 //! Only this folder uses openraft.
+//!
+//! The types of openraft stay in this folder.
 
 mod addresses;
 mod applier;

@@ -3,6 +3,9 @@
 //! openraft waits one heartbeat interval for the reply to an append and then repeats it. It sends no heartbeats to a
 //! member while entries or a snapshot are on their way. On a slow link the member would thus never catch up, and
 //! would stand for election. So a repeated append waits for the first one, and this module sends the heartbeats.
+//!
+//! These heartbeats are empty appends, which members of every version accept. They end when the leader is deposed or
+//! hangs, so they cannot prevent an election.
 
 use std::future::Future;
 use std::sync::{Arc, OnceLock, Weak};

@@ -4,6 +4,10 @@
 //!
 //! Each member records the highest number that it has seen. A new machine takes a higher one, and reserves it by
 //! adding a learner, which members of every release can do.
+//!
+//! Adding a learner keeps the address of an existing one, so of two machines with the same number only one finds its
+//! own address in the result. The other takes the next number. A counter in the registry would be a command that 0.3.1
+//! cannot read.
 
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;

@@ -3,6 +3,10 @@
 //! openraft writes and syncs each entry separately, so one command per entry would cost one device flush per
 //! command. Commands that are queued while an entry is in flight join the next one. No timer delays a lone
 //! command.
+//!
+//! openraft returns the same redirect for a command that it never accepted and for one whose entry it has truncated,
+//! although a later leader can commit another copy of that entry. So a member forwards a command only if it did not
+//! lead when the command arrived.
 
 use std::sync::Arc;
 

@@ -1,4 +1,6 @@
 //! Snapshot of the state machine that is sent to, or received from, another member.
+//!
+//! The current rows are the snapshot, so creating one only makes them durable.
 
 use crate::state_machine::{MachineError, MachineInstall, MachineSnapshot};
 

@@ -2,6 +2,9 @@
 //!
 //! Any node replies for the whole cluster, with null for the values of a node that is down. Relaying the whole request
 //! would fail just when an operator needs the rest.
+//!
+//! Status, sessions and failures are requested from each process, not from each group. A drained node serves no group,
+//! and a node that serves two groups would list its sessions twice.
 
 use std::collections::{BTreeSet, HashMap};
 

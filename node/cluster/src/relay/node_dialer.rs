@@ -1,4 +1,6 @@
 //! Connections to other nodes for code that runs on tokio.
+//!
+//! The relaying node requests the TLS name `node.ID.filegrid`, so it never reaches the wrong node.
 
 use std::io;
 use std::net::SocketAddr;

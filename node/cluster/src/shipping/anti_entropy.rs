@@ -1,4 +1,10 @@
 //! Anti-entropy: compares the rows of this node with the cluster's, and repairs differences.
+//!
+//! If the cluster lacks changes that have left the log, the node sends its present rows. If the cluster has more
+//! changes than the node, the rows are compared first, so that lost directories are marked before they lose their
+//! names.
+//!
+//! `fsck` requests a comparison by a row of the registry, so it also reaches a node that is away.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;

@@ -2,6 +2,9 @@
 //!
 //! The cursor moves only when the cluster acknowledges changes. The cluster applies a change once, even if it is
 //! sent twice.
+//!
+//! Each batch carries the clock of its node, so the lag of a listing is known, and grows for a silent node. At the
+//! limit of unshipped changes, deletes are refused too, because each adds to what the cluster lacks.
 
 mod anti_entropy;
 mod full_sync;

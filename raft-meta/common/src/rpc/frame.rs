@@ -1,5 +1,7 @@
 //! Encodes and decodes frames. Pure.
 //!
+//! Frames have a simple binary format, not rkyv, because they mostly carry opaque commands.
+//!
 //! # Layout
 //!
 //! All numbers are little endian.

@@ -3,6 +3,8 @@
 //! Each node reports its level to each member once a second. A member replies with its own level, and with the
 //! reports that it has. So no particular member has to be upgraded or reachable. Releases before 0.4.0 report
 //! nothing: they are identified by the methods that they know and call.
+//!
+//! The reports are not stored: storing one would be a new command, and the leader may be the last old member.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
