@@ -2,6 +2,9 @@
 //!
 //! The committer asks within that change. So the answer does not depend on whether the flow runs, or has seen the
 //! version, and a file that nobody replaces costs no row.
+//!
+//! A row for each finished upload would double the commits of small jobs, and would come too late for two uploads in
+//! quick succession.
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, HashMap};

@@ -2,6 +2,12 @@
 //!
 //! It sends only the requests that the settings need, and does without those that a server may forbid.
 //!
+//! A job notes that the server may have the whole file just before it sends the last chunk. An earlier note would make
+//! each interrupted upload uncertain at a server that discards such uploads.
+//!
+//! The rename is one that may replace, after a check of the name: see `partner_files.rs` of the SFTP client. The jobs
+//! of one flow take turns for a name.
+//!
 //! # Crash
 //!
 //! Results are delivered in rounds:

@@ -3,6 +3,10 @@
 //! A partner may remove a file as soon as it is read, so a download is never thrown away on a guess. It goes to a
 //! temporary file first. If the source has vanished, or the attempt fails, the store holds it until the job ends.
 //!
+//! The file is temporary because the size of a download is unknown, and a failed commit would drop a staged blob.
+//! Holding the download as a file in the tree would be simpler, but would show clients content that no scanner has
+//! passed.
+//!
 //! # Crash
 //!
 //! The job notes the download before it begins. If that is lost and the source is gone, the job becomes uncertain. The

@@ -4,6 +4,10 @@
 //! copies that time into a row first. A job is *in doubt* until its [`FlowJob::cleared_loss`] is that time. So each
 //! further loss puts all jobs in doubt again, without a write.
 //!
+//! Marking the files once would miss those that a mirror brings back later, and those beyond a full queue. Times at a
+//! partner prove nothing, so the first listing stores a row for each remote source. A fetch in doubt cannot be
+//! confirmed, because that could delete the partner's copy of a lost result.
+//!
 //! # Layout
 //!
 //! The keys begin with that of the flow:

@@ -4,6 +4,13 @@
 //! destination or the steps begins the next one. A flow on the same route is a *relative*. It inherits the rows up to
 //! the last epoch in which their owner was on that route, and copies them, so that it keeps them after its own edits.
 //!
+//! Shared rows would be simpler, but a node of version 0.3 that takes over during an upgrade would not find them, and
+//! an edit would have to rewrite them all. Later rows of a relative do not count, because a file that was sent to the
+//! new bank is still owed to the former one.
+//!
+//! A moved source has a row too, with the directories from which it came. Skipping the former `donePath` folders
+//! instead would fail once one is renamed, and would also skip new files there.
+//!
 //! # Layout
 //!
 //! The keys begin with that of the flow:

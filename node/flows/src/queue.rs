@@ -1,6 +1,9 @@
 //! Unfinished jobs of a flow, and the one that runs next.
 //!
 //! The jobs of one path form a *lane*, in which one runs at a time. Pure: the time comes from outside.
+//!
+//! Flows retry for three days like webhooks, but with shorter pauses: after five seconds and five minutes, a payment
+//! would wait half an hour for a server that has restarted.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::hash::{BuildHasher as _, RandomState};

@@ -1,4 +1,9 @@
 //! Routes: what makes the deliveries of two flows the same, whatever the IDs of their resources.
+//!
+//! People mean a payment, not a flow, so a flow reads the rows of all flows on its route.
+//!
+//! Equal flows that run at the same time take turns for each source. The first one that acts at the partner owns the
+//! job.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};

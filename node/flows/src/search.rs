@@ -1,4 +1,9 @@
 //! Finds the files that a flow has not taken yet. `remote_search` lists those at a target.
+//!
+//! A job needs no row until it fails or acts at a partner, because its ID is a hash of its source's identity. A restart
+//! finds the waiting jobs again by comparing the directory with the rows of taken files; events only make that faster.
+//! The same search follows a moved directory, expired events and a full queue, so no cursor is stored. Its cost grows
+//! with the files that stay below `from`.
 
 use std::collections::{BinaryHeap, HashMap, HashSet};
 use std::ops::ControlFlow;

@@ -1,4 +1,7 @@
 //! Health of a job: one form for all kinds, from which the API, the alarms and the pages say the same.
+//!
+//! `JobKind::health` has no default, so a new kind of job does not compile until it reports its health. The API,
+//! `filegridctl`, the alarms and the pages all show this one value.
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;

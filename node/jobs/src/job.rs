@@ -3,6 +3,9 @@
 //! The right is that of the association's home node, in the generation in which the job has started. It is suspended
 //! while the node is cut off from the cluster or from its backups, because another node may have taken its place,
 //! and in the last phases of a move. Jobs that change targets are also suspended while the node is superseded.
+//!
+//! A job that was dropped or has failed waits for the log before its next run. Its last write may still be queued, and
+//! the next run would read older rows than it then changes.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;

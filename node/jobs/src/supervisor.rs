@@ -1,4 +1,9 @@
 //! Starts, restarts and stops the jobs of a kind, and passes events and requests to them.
+//!
+//! Rows of deleted webhooks and resources are removed without the right to run, because a deleted association has no
+//! home node.
+//!
+//! Supervisors wait for a change of the registry. In a cluster they also poll, because a lease ends without an event.
 
 use std::collections::BTreeMap;
 use std::pin::pin;

@@ -1,4 +1,7 @@
 //! Limits of concurrent work that associations share. Waiting associations take turns.
+//!
+//! Mirrors of an association may use as much of their limit as is still free for the others. A fixed part would be too
+//! small for one customer, or too large for a hundred.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;

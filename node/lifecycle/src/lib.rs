@@ -21,6 +21,9 @@
 //! | `holders`, `target_work`, `target_change` | files and work that need an object or a target; changes of targets |
 //! | `history` | periods of which `DATA` knows nothing |
 //! | `simulation` | a node with failing targets, in virtual time |
+//!
+//! The crate `lifecycle` depends on `flows`, because retention and recovery ask for the flows' files, and all share one
+//! simulated node. A change of flows therefore recompiles mirrors, but not the other way round.
 
 mod archive_checks;
 pub mod backups;

@@ -1,6 +1,9 @@
 //! Copies changes of objects from the registry to the histories, each exactly once.
 //!
 //! A row that is written with their events names the last copied change. The registry forgets them afterwards.
+//!
+//! The lowest home node stores the changes of the cluster itself. A node that becomes the lowest repeats those of the
+//! last ten seconds.
 
 use std::collections::BTreeSet;
 

@@ -14,6 +14,10 @@
 //!
 //! The URL of a file is `/web/NAME`, without its folder. A script imports `./NAME` from its own folder, and
 //! `/web/NAME` from `shared` or `manage`.
+//!
+//! No third-party code runs in the browser, and `cargo run` needs no other tools. Browsers revalidate the files,
+//! because versioned names would need a build step. For the same reasons the chart of the traffic is plain HTML and
+//! CSS. Each of its bars is a link, which keyboards and screen readers can use.
 
 use std::borrow::Cow;
 use std::sync::{LazyLock, OnceLock};

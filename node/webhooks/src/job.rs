@@ -3,6 +3,8 @@
 //! 1. The supervisor reports new events of the association, and the webhook waits for its turn.
 //! 2. It reads events and stores a delivery for each. Then it sends them, as its schedule permits (`steps.rs`).
 //! 3. Changed rows are written together. After a crash, a delivery without a stored success is sent again.
+//!
+//! An idle webhook has no timer, because a node may have thousands.
 
 use std::future::ready;
 use std::sync::atomic::{AtomicUsize, Ordering};

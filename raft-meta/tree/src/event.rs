@@ -1,4 +1,6 @@
 //! Events of a change: what clients see of it, and who caused it.
+//!
+//! A link's event stores the creator of the link, because the link may be deleted before somebody reads the event.
 
 use std::net::{IpAddr, Ipv6Addr};
 

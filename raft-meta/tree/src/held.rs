@@ -4,6 +4,8 @@
 //! are in a directory in [`ROOTS`] beside the bin. They count for the quota and move with their association like any
 //! file, but no path leads to them, and only [`Command::Release`](crate::Command::Release) removes them.
 //!
+//! The bin would not do, because people and quotas empty it.
+//!
 //! # Layout
 //!
 //! The owner chooses the name of an entry. Its row has the former path in a [`Deletion`](crate::Deletion).

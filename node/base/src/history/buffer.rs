@@ -1,4 +1,6 @@
 //! Activities that wait in memory for the task that stores them, so that no client waits for the disk.
+//!
+//! No client waits for an activity. A flush for each download would cost more than the download.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};

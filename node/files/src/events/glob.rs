@@ -3,6 +3,8 @@
 //! A match keeps the set of positions in the path that the steps so far can reach, with one bit for each byte. Each
 //! step changes that set once, 64 positions at a time. So nothing backtracks, and a match costs at most the length of
 //! the glob times a 64th of the length of the path.
+//!
+//! A regular expression can take a hundred milliseconds for one path.
 
 use std::iter::Peekable;
 use std::str::Chars;

@@ -2,6 +2,9 @@
 //!
 //! A search of the history finds events by their paths. So the names come first, each with the period in which it
 //! means this file. From a name, the search follows moves back to the earlier names, and forward to the later ones.
+//!
+//! The search uses paths because the summaries of the blocks already contain them, and old events have no ID of their
+//! file.
 
 use std::ops::RangeInclusive;
 

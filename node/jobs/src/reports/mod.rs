@@ -1,5 +1,13 @@
 //! Decides when the faults of a job, and their end, cause events. It has no clock and writes nothing.
 //!
+//! A fault is visible at once, but causes an event only when it lasts. Most faults end with the next retry, and a mail
+//! for each one would hide the others.
+//!
+//! A failing job counts as recovered only after a success. A restart, an edit or enabling the job removes its fault
+//! from memory, although the job has not tried again.
+//!
+//! A reminder has its own event type, because programs may open a ticket for each `job.stuck`.
+//!
 //! # Layout
 //!
 //! One row for each job that has succeeded or was reported, under its key: [`StoredHealth`] as JSON. Version 0.4

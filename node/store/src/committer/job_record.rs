@@ -1,4 +1,7 @@
 //! State of a background job that is stored in one batch with a change, or not at all.
+//!
+//! The commit waits for the required copies, and syncs even a relaxed log, because the job may next delete a file at a
+//! partner.
 
 use filegrid_tree::{AssociationId, Change, Op, Row, View};
 

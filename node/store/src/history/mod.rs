@@ -10,6 +10,9 @@
 //! | `change_record` | records of changes |
 //! | `summary` | the summary of a block, by which a search skips it |
 //! | `search` | reads several streams, the newest event first |
+//!
+//! There are two streams because the sequence of changes must have no gaps. A search reads only the blocks whose
+//! summaries match, so it needs no index in memory.
 
 pub(crate) mod change_record;
 pub(crate) mod chunk;

@@ -12,6 +12,9 @@
 //! | `mailer` | composes mails, and limits their connections |
 //! | `smtp` | one session with the mail server |
 //! | `account_mails` | invitations and password resets, which use the same server |
+//!
+//! A mail leaves once its delivery is stored, or after 5 seconds if the disk is full. Its `Message-ID` is a hash of its
+//! events: if it is collected again with further ones, mail programs must not hide those.
 
 mod account_mails;
 mod alert;
