@@ -13,6 +13,11 @@
 //! | `lock` | locks |
 //!
 //! The methods without a file of their own are here. `files/` and the tree decide what a request may change.
+//!
+//! The methods are our own. `dav-server` 0.11 needs tokio and `Send` futures, closes a file before it checks its
+//! length, copies directories file by file, and ignores `X-OC-Mtime`.
+//!
+//! Requests are always relayed, because Windows shows an empty directory after a redirect.
 
 mod conditions;
 mod copy_move;

@@ -1,4 +1,6 @@
 //! XML elements of requests, and text that is safe in responses.
+//!
+//! Document types are refused, and names of properties must be ASCII.
 
 use std::borrow::Cow;
 use std::fmt::Display;

@@ -1,6 +1,11 @@
 //! Placeholders: empty files whose client sends the content with a later request.
 //!
 //! Events and mirrors do not show them. One that gets no content becomes an ordinary file.
+//!
+//! An empty file of a mounted directory is a placeholder, because Windows, macOS and davfs2 create each file empty, and
+//! receivers of events would fetch it. No field identifies such a client, so the node guesses from its password and
+//! name. A placeholder without a lock becomes a file after some seconds, because a file that stays empty gets no
+//! request.
 
 use std::sync::Arc;
 

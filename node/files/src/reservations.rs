@@ -1,6 +1,8 @@
 //! Bytes of uploads in progress, which count against byte limits before the committer knows them.
 //!
 //! Each association, account and share link with a limit has one counter for all shards.
+//!
+//! The counters are in memory. A restart ends all uploads in progress, and stored parts count as usage.
 
 use std::collections::HashMap;
 use std::sync::Arc;

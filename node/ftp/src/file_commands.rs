@@ -1,4 +1,7 @@
 //! Commands on files and directories that need no data connection, such as CWD, DELE, MDTM and HASH.
+//!
+//! The committer checks that a deleted path is a file or an empty directory, because an earlier check could be
+//! outdated.
 
 use filegrid_base::error::Error;
 use filegrid_common::calendar;

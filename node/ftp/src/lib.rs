@@ -15,6 +15,9 @@
 //!
 //! A session is one task, which also watches the control connection during a transfer. No transfer is ever
 //! cancelled: to abort one, its socket is shut down, and the transfer fails by itself.
+//!
+//! The server is our own, so that it runs on the shards. `libunftp` also has faults in its control connection;
+//! `tests/ftp/faults.rs` checks that ours does not.
 
 mod abort;
 mod ascii;

@@ -1,4 +1,6 @@
 //! File attributes (draft-ietf-secsh-filexfer-02 §5).
+//!
+//! Clients that may write see the modes 0644 and 0755, because some refuse to write to files that look read-only.
 
 use filegrid_files::list_format::Attrs;
 

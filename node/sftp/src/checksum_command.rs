@@ -2,6 +2,8 @@
 //!
 //! rclone deletes an upload whose command fails, so a command must work wherever the upload has worked.
 //!
+//! `md5sum` exists because rclone tries only MD5 and SHA-1 by default, and S3 offers it only MD5.
+//!
 //! # Layout
 //!
 //! The replies of a session are its standard output, in the format of GNU coreutils. Each [`STREAM_SWITCH`] in them

@@ -8,6 +8,13 @@
 //! A distant client needs a window that is larger than the queue. The window costs no memory while reading
 //! can stop, because TCP holds the rest back. Requests that the node has to read beyond
 //! [`SFTP_REQUESTS_FREE_BYTES`] count against the buffer memory of the association.
+//!
+//! Flow control has to stop reading, because russh grants window automatically. A relayed session and `sftp-stdio` have
+//! no window on the home node, which stops reading at 6 MiB.
+//!
+//! The first window of a channel is 2 MiB, because Paramiko requests all parts of a download at once, and would fill a
+//! larger one whether or not the buffers have room. During a rekeying, russh accepts the bytes of all granted windows
+//! only from version 0.67 on.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};

@@ -3,6 +3,10 @@
 //! A client that knows one key of a server warns if the server begins to offer a kind that the client prefers. So a
 //! node offers all kinds only if it has done so from its first start, or if the operator sets `sftp_old_clients`.
 //! Configured keys are never supplemented: each node of a cluster would create a different key.
+//!
+//! The node offers three kinds of host keys, although security audits object to NIST curves: common libraries of Java
+//! and PHP know no Ed25519. The RSA key is created at the first start, and not on demand, because partners need its
+//! fingerprint before they connect.
 
 use std::collections::BTreeMap;
 use std::fs::DirBuilder;

@@ -1,4 +1,6 @@
 //! Changes in progress, while their session continues with requests that do not depend on them.
+//!
+//! Changes of unrelated paths run concurrently, so a session that stores many files shares their flushes.
 
 use filegrid_tree::TreePath;
 use futures::channel::oneshot;

@@ -2,6 +2,8 @@
 //!
 //! The client sends its account as a line of JSON. The node replies with an empty line, or with a line that
 //! gives the reason of a refusal. SFTP packets follow in both directions.
+//!
+//! `sftp-stdio` is a client of the running node, because only one process can use `DATA`.
 
 use std::fs::{File, Permissions};
 use std::io;

@@ -1,5 +1,8 @@
 //! MD5 and SHA-1 of files, by which clients of ownCloud compare content.
 //!
+//! Only uploads with `OC-Checksum` get an MD5. Hashing all uploads would cost every customer, and hashing in listings
+//! would read whole trees.
+//!
 //! # Layout
 //!
 //! Size (8 bytes, little endian) and CRC32 (4) of the content, its MD5 (16), and its SHA-1 (20) if that is known.

@@ -1,6 +1,8 @@
 //! Parser of the JSON in requests.
 //!
 //! Its errors name the field, and quote no value: they reach the log, and any value may be a password.
+//!
+//! `serde_json` parses all bodies. `simd-json` must copy each of them, and is slower for small and large ones.
 
 use std::io::Write as _;
 

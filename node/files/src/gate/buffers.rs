@@ -2,6 +2,9 @@
 //!
 //! A transfer never fails for lack of it: it gets a smaller buffer, and a file that could have stayed in memory goes to
 //! the disk. So thousands of stalled transfers cost little, and the few fast ones have large buffers.
+//!
+//! A download above 16 KiB over TLS counts twice, for the bytes that it has read and for their encrypted copy. It
+//! encrypts at most a third of the socket's send buffer at a time, so the copy is small for a slow client.
 
 use bytes::Bytes;
 use filegrid_base::budget::Share;

@@ -1,4 +1,8 @@
 //! Kinds of credentials, and the check that one is still valid.
+//!
+//! The task that enforces timeouts also checks each transfer that waits for its client. An upload then gets the reason
+//! as its response, and a download is cut. Bytes in the buffer of the socket still arrive. FTP and SSH have a check of
+//! their own for whole connections, because idle and relayed sessions must end too.
 
 use std::net::IpAddr;
 use std::rc::Rc;

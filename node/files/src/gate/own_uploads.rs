@@ -2,6 +2,10 @@
 //!
 //! A session sees, dates and renames its own uploads for as long as it lasts. For some minutes after an upload, each
 //! connection of the account from that address can do so too, and can also replace, continue and delete the file.
+//!
+//! An abandoned temporary file makes way for a new upload of its name. rclone and WinSCP retry under the same temporary
+//! name, which the account could never free. Rows name no uploader, so the name and the protocol decide, and the file
+//! goes to the bin. An upload that appends never does this, because its result would lack the beginning.
 
 use std::sync::Arc;
 

@@ -7,6 +7,8 @@
 //!
 //! A lock ends when its entry leaves the path. Changes by other protocols must not pay for that, so a lock notes the
 //! time at which its entry was created, and each use of it first compares that with the tree.
+//!
+//! Other protocols ignore locks because their clients cannot learn of one.
 
 mod path_locks;
 mod table;

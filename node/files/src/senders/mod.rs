@@ -10,6 +10,11 @@
 //! |---|---|
 //! | `deliveries` | busy paths, and recent uploads of write-only accounts |
 //! | `dav_sessions` | sessions of write-only accounts over WebDAV |
+//!
+//! A path is busy while a request changes it, and for five seconds after that. A renamed or copied directory makes
+//! everything below it busy. The gate marks the path when an upload gets its room and before each commit, so no
+//! protocol can forget it, and no event comes before its mark. A look or a refused change prolongs nothing, because
+//! some senders repeat these until the file is gone.
 
 mod dav_sessions;
 mod deliveries;

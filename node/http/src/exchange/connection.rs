@@ -1,4 +1,6 @@
 //! HTTP connection: its requests in a loop, from the first one until it closes.
+//!
+//! A request that begins during a shutdown gets `503`, since it could take as long as an upload.
 
 use std::future::Future;
 use std::net::SocketAddr;

@@ -4,6 +4,10 @@
 //! call gets the bytes behind those that it has consumed. Bytes that it could not consume are passed again
 //! with more behind them. Payload is reported as soon as it cannot be part of a delimiter, so at most one
 //! delimiter's length is held back.
+//!
+//! Input that other parsers read differently is refused, because a file under a wrong name is worse than an error. That
+//! covers CR, LF or NUL in the header of a part, repeated boundaries or file names, unbalanced quotes, and lines that
+//! continue after a boundary. Folded lines in the header of a part are accepted, because mail libraries send them.
 
 mod parser;
 mod part_headers;

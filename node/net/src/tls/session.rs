@@ -1,4 +1,7 @@
 //! TLS connection after its handshake, without I/O: decrypts received bytes and encrypts bytes to send.
+//!
+//! Renegotiation, a split or joined message after the handshake, and more than 32 consecutive records without data end
+//! the connection.
 
 use rustls::{ExtractedSecrets, ProtocolVersion, SupportedCipherSuite};
 

@@ -3,6 +3,9 @@
 //! A thread orders a certificate for the configured names, and renews it after two thirds of its lifetime. To check a
 //! name, the authority connects to its port 443, and any shard answers with a certificate of `tls/acme_challenge.rs`.
 //! The issued certificate is a file in `DATA/acme`, which `tls` loads like configured ones.
+//!
+//! `instant-acme` sends its requests through our client. Other crates bring OpenSSL or a second HTTP client. The
+//! challenge is TLS-ALPN-01, so port 80 can stay closed, and no DNS provider needs a password.
 
 mod authority;
 mod authority_client;

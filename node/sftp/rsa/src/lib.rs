@@ -5,6 +5,9 @@
 //!
 //! The workspace patches `rsa` with this crate. Remove it once russh or `ssh-key` pads signatures: the test
 //! `an_rsa_signature_may_lack_its_first_byte_only_if_that_is_zero` shows that.
+//!
+//! If a later Cargo refuses the patch beside the published crate, removing the patch costs only one in 200 of the RSA
+//! logins of PuTTY.
 
 pub use published::*;
 

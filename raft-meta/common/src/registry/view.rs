@@ -2,6 +2,8 @@
 //!
 //! The translation is one to one. A folder hides the entry that has its name, and a directory that a folder shows
 //! appears nowhere else. So a path of the tree alone decides the rights, however a request has arrived at it.
+//!
+//! Accounts with `RO` or `RW` and no folders have no view, and `WO` is a view with two rights.
 
 use std::borrow::Cow;
 use std::cmp::Reverse;

@@ -1,4 +1,6 @@
 //! `/uploads`: owners list and cancel unfinished uploads, without their secret URLs.
+//!
+//! The list of uploads has no URLs, with which one user could write in the name of another.
 
 use filegrid_base::error::Error;
 use filegrid_files::limits::TUS_UPLOAD_LIFETIME_MS;

@@ -9,6 +9,11 @@
 //!
 //! The URL of an upload is enough to continue, query or cancel it. It has the association and the ID in encrypted
 //! form, so nobody can guess it, and every node finds the home node.
+//!
+//! The URL needs no token, which would expire during a long upload.
+//!
+//! Libraries exist for tus, while no client speaks version 8 of the IETF draft "Resumable Uploads for HTTP". The store
+//! does not know the protocol, so the draft can be added.
 
 mod body;
 mod create;
