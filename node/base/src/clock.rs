@@ -1,4 +1,7 @@
 //! Clocks. No other module reads them directly.
+//!
+//! The shared tick of periodic tasks costs two wake-ups, because the timer wheels of monoio and tokio wake up once for
+//! each level. The check of timeouts leaves the tick while it has connections, because they count its rounds.
 
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};

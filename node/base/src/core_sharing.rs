@@ -2,6 +2,9 @@
 //!
 //! Waking an idle core costs more than a small request. So a thread that passes one request at a time to a shard is
 //! faster on that shard's core, and a thread with work of its own is faster on another one.
+//!
+//! An SSH thread still passes each request to the shard: the reply to an open or a write must report a missing right or
+//! a full quota, and only the shard knows those. Replying to both without the shard is hardly faster.
 
 use std::cell::{LazyCell, RefCell};
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -3,6 +3,9 @@
 //! A shard runs one task after the other, so a hundred requests of one association would delay each request
 //! of another one. While several parties are active, a shard starts only a few units of work before it polls
 //! its sockets again, and the parties take turns. A party that is active alone never waits.
+//!
+//! Long computations, such as listings, run in slices of 50 µs. Counting steps does not work, because their cost
+//! depends on names and patterns. A separate thread would lack the shard's cache of rows, and a core on small machines.
 
 use std::cell::RefCell;
 use std::collections::{HashMap, VecDeque};

@@ -2,6 +2,9 @@
 //!
 //! A message may have to wake another core, which is expensive. So one message carries a whole connection or
 //! change.
+//!
+//! Each command crosses to its committer alone. The channel wakes the shard once for all that are queued. Sending
+//! commands and replies in batches is no faster.
 
 use std::pin::pin;
 

@@ -2,6 +2,10 @@
 //!
 //! A shard without a measurement, as in a simulation, does no work that could wait, and keeps all connections
 //! whose changes it commits.
+//!
+//! HTTP connections that upload gather at the shard of their committer while it is calm, because a change there needs
+//! no message between threads. A busy shard gives them away, so only resolving, appending and applying stay serial. The
+//! load includes the wait for a core, which other programs may take.
 
 use std::cell::{Cell, OnceCell};
 use std::fs::File;

@@ -1,4 +1,9 @@
 //! Uploads with an idempotency key: its owner, the comparison of requests, and final refusals.
+//!
+//! A request with a known key is read but not stored. It needs no quota, disk space or right on its paths.
+//!
+//! Contents are compared by size and CRC32, which each upload computes anyway. SHA-256 would slow down large uploads,
+//! and a user who forges a collision deceives only itself.
 
 use std::cell::OnceCell;
 use std::collections::HashMap;

@@ -1,4 +1,8 @@
 //! Sends bytes of files over any protocol.
+//!
+//! A download of a file in the log verifies the whole record before it sends a byte, and the record counts as a
+//! transfer buffer. Without room in that budget, the download keeps one piece, and reads the record again for the next
+//! piece.
 
 use std::future::Future;
 use std::ops::Range;

@@ -3,6 +3,9 @@
 //! Large parts go to a blob file, which the next request continues, so nothing that is stored is copied. The file gets
 //! whole blocks only, because stored bytes are never written again: the rest of a block goes to the log, and so do
 //! small parts. These bytes move to the file with the next large part, or once there are many of them.
+//!
+//! With a file for each request, an upload in thousands of chunks would have to be copied at its end. After a failed
+//! write the next request begins another file, because that write may still reach the disk.
 
 use std::time::Instant;
 

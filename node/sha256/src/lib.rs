@@ -1,6 +1,9 @@
 //! SHA-256 (FIPS 180-4) of up to sixteen contents at once, each in a lane of a vector.
 //!
 //! This is a crate of its own so that every profile can optimise it fully.
+//!
+//! The code is our own, because the library `tape-sha256` takes over a minute to compile. It needs AVX-512, or AVX2 on
+//! a CPU without SHA instructions; other CPUs hash one content at a time.
 
 #![allow(unsafe_code, reason = "calls functions that need features of the CPU")]
 

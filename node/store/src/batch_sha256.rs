@@ -1,4 +1,8 @@
 //! SHA-256 of many small contents at once, each in a lane of the CPU's vector instructions.
+//!
+//! On an Intel Xeon with AVX-512 and without SHA instructions, files of similar length take about a quarter of the CPU
+//! time that they need one after the other. Files up to 8 KiB never use AVX-512: on that Xeon it slows down the rest of
+//! each request by more than it saves.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, LazyLock};

@@ -1,4 +1,8 @@
 //! Files of large blobs, written with direct I/O.
+//!
+//! A large upload has four buffers of 512 KiB in one huge page, so that it receives while the disk writes. The disk
+//! gets each write as one piece of memory, which a virtual disk writes up to twice as fast. A deeper queue is slower,
+//! and huge pages do nothing for the batches of the log.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;

@@ -2,6 +2,10 @@
 //!
 //! A hit needs neither the tree nor the disk. The bytes were verified when they were read from the log, and blobs are
 //! immutable. [`RowChanges`] tells if the file or a directory above it has changed since, whoever changed it.
+//!
+//! Messages that invalidate entries would have to reach all shards before each change is acknowledged. Writers do not
+//! use the cache, because they must pin extents. Pictures leave the cache every 20 seconds, so that their memory
+//! returns after a load.
 
 use std::any::Any;
 use std::cell::{Cell, OnceCell, RefCell};

@@ -1,5 +1,8 @@
 //! Version that a data directory needs: older programs refuse the directory, and never misread it.
 //!
+//! The file names a program, because the number of a format would not tell the operator what to install. It rises only
+//! with a format that earlier versions would misread, so most upgrades can be taken back.
+//!
 //! # Layout
 //!
 //! `DATA/version` contains the lowest version that can read the directory, such as `0.3.0`, and a line feed. Every

@@ -3,6 +3,9 @@
 //! The bin is a directory in [`ROOTS`] beside the root of the association, so no path leads to it. A directory moves
 //! there with its contents in one operation, and back in another.
 //!
+//! Old clients would synchronize a directory such as `/.bin`, and each listing would have to skip files that are
+//! flagged as deleted. Entries are named by their time, so they need no index.
+//!
 //! # Layout
 //!
 //! The name of an entry is its ID: 20 hexadecimal digits, which rise with the time of the deletion. Its row has a

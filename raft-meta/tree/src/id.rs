@@ -1,4 +1,6 @@
 //! IDs of directories and blobs.
+//!
+//! IDs begin with a random node ID, so that nodes create them without coordination.
 
 use crate::TreeError;
 

@@ -1,4 +1,7 @@
 //! `POST /api/delete`.
+//!
+//! A long delete first drops missing paths from its list, in slices. A path that is created meanwhile counts as created
+//! after the delete.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

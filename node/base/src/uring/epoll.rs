@@ -1,4 +1,7 @@
 //! The runtime on epoll: tokio on the thread of the shard, and further threads for files.
+//!
+//! The epoll driver of monoio would block the shard during each access to a file. The threads for files run on the core
+//! of their shard, because waking another core costs more than writing a small file.
 
 use std::io;
 use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};

@@ -1,4 +1,8 @@
 //! Descriptors that are only polled; plain system calls move their data.
+//!
+//! A writer checks each wake-up with `poll`. io_uring completes every poll of a socket whose client has shut down its
+//! sending direction, even if the socket is full. The writer then pauses, for up to 100 ms, instead of using a whole
+//! core.
 #![allow(unsafe_code, reason = "the runtimes use raw descriptors")]
 
 use std::io;

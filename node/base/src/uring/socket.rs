@@ -1,6 +1,10 @@
 //! TCP streams: plain system calls move the data, and the runtime polls.
 //!
 //! A `recv` that finds data waits for nothing, and a cancelled poll loses nothing.
+//!
+//! Multishot receives with provided buffers would need a second code path beside that for epoll. In a minimal server
+//! they save about 1 µs of a request, and sends through the ring save nothing more. Busy polling would take CPU time
+//! from clients and the member.
 
 use std::io::{self, IoSlice};
 use std::net::{IpAddr, Shutdown, SocketAddr};

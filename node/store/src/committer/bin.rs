@@ -2,6 +2,8 @@
 //!
 //! If room is needed, [`Spare`] entries go first, so that a client that keeps failing or rewriting displaces no deleted
 //! file.
+//!
+//! Spare entries have no index: the search for them remembers its position, so it reads each entry once after a start.
 
 use std::collections::HashMap;
 use std::ops::ControlFlow;

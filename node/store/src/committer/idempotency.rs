@@ -3,6 +3,9 @@
 //! The keys of a user form a numbered queue. Thus neither the limit nor the expiry has to search or to keep an index in
 //! memory.
 //!
+//! The committer refuses a used key, also one that is only queued. So concurrent requests need no lock, and a request
+//! that hangs does not delay its repetition.
+//!
 //! # Layout
 //!
 //! The *owner* is the association (16) and a digest of the user (16). Values are little endian.

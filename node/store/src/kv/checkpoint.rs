@@ -2,6 +2,9 @@
 //!
 //! The logs keep every record after the positions of the copy, so both together have every change.
 //!
+//! The metadata member's rows are not enough: they lack resumable uploads and the locations of small files, and one
+//! power cut can damage both. The copy is a separate file, because hard links to the tables would share their damage.
+//!
 //! # Layout
 //!
 //! `FGCHECK1`, then frames, little endian: length of the rows (4), their CRC32 (4), rows as in

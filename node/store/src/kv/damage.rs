@@ -1,4 +1,7 @@
 //! Marks a damaged tree, so that the next start rebuilds it.
+//!
+//! Each start reads rows for half a second, to find damage before clients do. A node that finds damage later replaces
+//! its process, since a start does everything that the repair needs.
 
 use std::fs::File;
 use std::io::{self, ErrorKind};

@@ -3,6 +3,9 @@
 //! Until a compaction, a removed row leaves a tombstone that each scan must pass. fjall does not report tombstones, so
 //! the time of a search decides if its range is worth remembering. The time never affects which rows a scan finds.
 //!
+//! Each poll of an empty inbox would otherwise pass the tombstones of all files that have left it. Forcing a compaction
+//! would rewrite other rows too.
+//!
 //! # Ensures
 //!
 //! No range hides a row. A set of ranges belongs to one state of the LSM tree, whose rows never change. The next state

@@ -3,6 +3,12 @@
 //! Writes go to a [`RowTable`], which readers consult first. A thread replaces it by an empty one when it is full or
 //! old, or for a sync, and writes its rows to the tree. It writes whole tables, one after the other, so after a crash
 //! the tree has all batches up to some point. The logs replay the rest.
+//!
+//! The rows that each batch changes, such as the usage of directories and the position of the log, reach the tree once
+//! per table. So a small file costs two rows there: its entry and the location of its blob.
+//!
+//! A change encodes each row three times: for the log, for the queued changes and for this table. One shared buffer
+//! would gain little, because encoding takes under 1 % of a small upload's CPU time, without its allocations.
 
 use std::sync::Arc;
 use std::thread::JoinHandle;

@@ -1,4 +1,7 @@
 //! Group commit: gathers records into batches and writes these.
+//!
+//! Few large batches would make all clients get their replies and send again at the same time, while the disk is idle.
+//! Joining short batches into one write would copy their bytes again.
 
 use std::rc::Rc;
 use std::time::Duration;

@@ -1,4 +1,7 @@
 //! Segment files: made in advance, and recycled.
+//!
+//! New segments are filled with zeros only while batches are short. Zeros spare a short batch the journal of the
+//! filesystem, but make a growing log write each block twice.
 
 use std::path::{Path, PathBuf};
 use std::rc::Rc;

@@ -4,6 +4,8 @@
 //! Those with a URL are in `upload_resource`. The metadata cluster does not get them: their records are outside the
 //! log's sequence, and they are no rows of the tree.
 //!
+//! These uploads belong to the store, so that all protocols share them.
+//!
 //! # Layout
 //!
 //! Key: `p`, directory (16), name, 0, account (8, big endian). Value: ID (16), association (16), version of the

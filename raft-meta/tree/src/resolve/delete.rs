@@ -1,4 +1,6 @@
 //! Resolves [`Command::Delete`](crate::Command::Delete).
+//!
+//! A root directory may get a new ID, so deleting `/` is one record, however large the tree is.
 
 use super::Resolver;
 use crate::{Deletion, DirId, DirRow, EventKind, FileRow, Op, ROOTS, Row, TreeError, TreePath, root_name};

@@ -3,6 +3,9 @@
 //! The journal lies in the source directory, so that each push of those files finds it and takes the same lock,
 //! whatever its home directory, container or machine is.
 //!
+//! `push` settles the key of a killed run instead of repeating its request. Some files of that request may have changed
+//! or gone, and a proxy's size limit may force it to divide a form. A mere query could be overtaken by the request.
+//!
 //! # Crash
 //!
 //! An entry is durable before its request is sent, and is removed after the removal of its files is durable. So each
