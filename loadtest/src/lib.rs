@@ -15,6 +15,9 @@
 //! | `schedule`, `timer`, `request_timeout`, `progress` | start times of requests, timeouts, the progress line |
 //! | `target`, `profile`, `files`, `sizes`, `payload` | the workload: servers, operations, files and their content |
 //! | `failure`, `units`, `prng`, `process`, `clock`, `limits` | basics that all modules use |
+//!
+//! Each thread has its own runtime and connections, and the clients are our own, because an HTTP library would take
+//! more CPU time than the node that it measures.
 
 pub mod cli;
 pub mod clock;

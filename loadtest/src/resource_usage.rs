@@ -1,4 +1,6 @@
 //! CPU and memory usage of the load generator, and of servers on this machine.
+//!
+//! The CPU time of a server comes from the CPU clocks of its processes, because `/proc/PID/stat` is too coarse.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,10 @@
 //! Memory allocator of the program.
+//!
+//! The program uses mimalloc, because the allocator of musl is slow with several threads.
+//!
+//! The heap asks for no huge pages. With them, each of some 50 threads keeps mostly empty ones: an idle node of a
+//! cluster needs twice the memory. Buffers that gain from huge pages map their own. A kernel with
+//! `transparent_hugepage=always` still gives them to the heap; `MIMALLOC_ALLOW_THP=0` then forbids all.
 #![allow(unsafe_code, reason = "the crate mimalloc has no wrapper for mi_collect")]
 
 #[global_allocator]

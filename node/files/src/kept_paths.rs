@@ -1,6 +1,8 @@
 //! Paths that retention rules keep.
 //!
 //! A rule names a path. If that were moved, the rules above would delete the files, so such a move is refused.
+//!
+//! A rule that followed its directory would show another path than it protects.
 
 use filegrid_base::error::Error;
 use filegrid_common::registry::{Registry, Resource, ResourceKind};

@@ -2,6 +2,9 @@
 //!
 //! Each target is a plain function that panics if an invariant is violated. `cargo fuzz` calls it with
 //! generated inputs, `cargo test` with the seeds in `seeds/<target>`.
+//!
+//! Each target compares its result with a second method, such as a grammar, because code that indexes nothing rarely
+//! panics. `node/fuzz` is a separate workspace, so that only those who fuzz compile `libFuzzer`.
 
 #![allow(clippy::unwrap_used, reason = "a failure here is a finding")]
 

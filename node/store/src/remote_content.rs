@@ -2,6 +2,9 @@
 //!
 //! A client's reader requests a fetch to the disk, and follows it. It reads from the target itself only for ranges of
 //! large files, and if no fetch runs.
+//!
+//! A large file is cached only when it is read from its beginning, so that a look at a video or at the index of a ZIP
+//! file does not cost the whole download.
 
 use std::cell::{Cell, RefCell};
 use std::ops::Range;

@@ -3,6 +3,12 @@
 //! Protecting targets and the targets of bucket mirrors are fenced. Each can have a claim, an object with an epoch. A
 //! *look* reads the claim, and replaces it if its epoch is below the epoch of the registry.
 //!
+//! The bucket decides which installation may write, because a restored server and the old machine share nothing else. A
+//! lease replaces conditional writes, which cannot depend on a second object.
+//!
+//! A claim that a tenant can write stops only that association. Epochs are times, so such a claim is ignored if it is
+//! over an hour ahead. Otherwise a tenant could exhaust the epochs of the installation.
+//!
 //! # Ensures
 //!
 //! A change begins only within [`LEASE`] of the beginning of a look that saw no higher epoch, and not within

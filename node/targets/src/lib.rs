@@ -19,6 +19,8 @@
 //! | `fence` | claims at buckets, by which a restored server stops the installation that it replaces |
 //! | `admission` | the check before each change: by the fence, or the refusal on a passive node |
 //! | `error` | failures in words for people |
+//!
+//! `object_store` is tested against the real services. `opendal` knows more services than needed, and changes faster.
 
 mod admission;
 mod bucket;

@@ -1,4 +1,6 @@
 //! Messages to the service manager that has started this process, such as systemd: `sd_notify(3)`.
+//!
+//! The watchdog of systemd gets a message only if each shard has run its tasks since the last one.
 
 use std::time::Duration;
 

@@ -2,6 +2,8 @@
 //!
 //! Each bucket mirror has a queue of its files, and so have the recalled files of each association's archives. The
 //! owner of a queue evicts its share of the missing space, so a dead target delays no other one.
+//!
+//! The queues belong to their owners, so they move with their associations.
 
 mod queue;
 mod recent_reads;

@@ -2,6 +2,8 @@
 //!
 //! They give a file its place in a queue. For some days they also keep archive rules, but no eviction, away from it.
 //!
+//! Cold storage classes need hours for each read, and a cached copy must not block an upload.
+//!
 //! # Layout
 //!
 //! `w`, `a`, association (16 bytes), version of the file (8, big endian): time of the read in Unix milliseconds (8,

@@ -1,4 +1,7 @@
 //! Decides how much content fits the cache, and how much of it an owner must evict.
+//!
+//! The free quarter is measured against free plus cached bytes. Other programs may fill the disk, and a quarter of its
+//! whole size would then leave no cache.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -2,6 +2,9 @@
 //!
 //! Of the rules whose directory contains a file and whose pattern it matches, those with the longest path apply. If one
 //! of them keeps files, none acts on the file. Its age plays no part in this.
+//!
+//! If age counted, the rule of a directory above would take a file before the longer age of its own directory has
+//! passed.
 
 use std::sync::Arc;
 

@@ -2,6 +2,8 @@
 //!
 //! The list of the next entries is stored before the rule acts on them, and again afterwards. So the record of a run is
 //! complete even if the process ends in its middle.
+//!
+//! Each removal is a change of its own, because a list would fail as a whole if one file was replaced.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

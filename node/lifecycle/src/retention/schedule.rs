@@ -1,4 +1,7 @@
 //! Daily times in a time zone.
+//!
+//! `jiff` computes the daily times, since it has one rule for times that a clock change skips. Its time zones are in
+//! the program, because a shard must not read files. If a zone changes its rules, runs are off until the next release.
 
 use filegrid_jobs::cron::parse_zone;
 use jiff::Timestamp;

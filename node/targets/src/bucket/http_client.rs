@@ -1,4 +1,9 @@
 //! HTTP client of object stores. The requests are made by the crate `object_store`.
+//!
+//! Requests go through the connector of webhooks, so targets reach only addresses that the operator allows.
+//!
+//! This client writes the messages for error responses, because the text of `object_store` contains URLs with secrets.
+//! A missing bucket is never reported as a missing object: a mirror could take it for an empty bucket.
 
 use std::pin::Pin;
 use std::sync::Arc;

@@ -1,6 +1,9 @@
 //! Comparison of the bytes that a store has received with those that were sent.
 //!
 //! S3 stores verify a checksum in the request. Azure and Google compute one, and return it.
+//!
+//! Except at Amazon, the default checksum is the SHA-256 in the signature, because several stores refuse Amazon's newer
+//! headers.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};

@@ -1,4 +1,6 @@
 //! SFTP server as a storage target (draft-ietf-secsh-filexfer-02, with extensions of OpenSSH).
+//!
+//! The client is our own, because `russh-sftp` 2.1 damages handles that are not UTF-8.
 
 mod algorithms;
 mod connection;
