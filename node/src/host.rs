@@ -2,6 +2,10 @@
 //!
 //! In a cluster the front has no files. It passes each client to the group that runs here, or relays it to another
 //! machine. A single server is a front with files, and has no groups.
+//!
+//! Limits, keys, certificates and the login throttle exist once, in the front. Each group follows the registry itself,
+//! because the cluster must admit its start before it sends the current registry. The reply to a change waits up to 1 s
+//! until all groups of the process have the change.
 
 mod groups;
 

@@ -2,6 +2,9 @@
 //!
 //! The *front* of a process has the listeners. Each group runs behind it on shards of its own, and comes and goes. A
 //! connection moves to the shards of its group, so that clients of the same machine need no relay.
+//!
+//! The operator's connections move too, for requests about one association. Lists and histories ask each group through
+//! the relay port, a local group at the address to which that port is bound.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,6 +1,15 @@
 //! Judges the disk of a primary by the operations of its store.
 //!
 //! The shards only count. [`DiskJudge`] reads the counters at each tick, so a healthy operation reads no clock.
+//!
+//! The judge runs on another thread, and needs no disk.
+//!
+//! A disk is stalled if writes of logs have been pending for 8 s, and none has completed. A slow disk that makes
+//! progress is not stalled. A long wait for other operations only causes a probe, which counts like a write of a log.
+//!
+//! A disk is failing if one kind of operation has failed three times in a row, or keeps failing more often than one
+//! time in five. Blobs and other files count separately. A full disk does not count, and neither do repeated errors in
+//! one file, which are damage.
 
 use std::fmt;
 use std::io;

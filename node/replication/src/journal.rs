@@ -4,6 +4,15 @@
 //! with the same mark can differ only in the names that one of them has noted since. A name is the key of a row, or
 //! 0xff and the path of a file. Without a mark nothing is noted. Everything here blocks.
 //!
+//! The idea is that of DRBD's bitmaps. Replaying the log would not do: a former primary may have changes that nobody
+//! else has.
+//!
+//! The journal has a checksum of each log's position, by which it notices changes that it has missed. It then drops its
+//! marks.
+//!
+//! The journal can lack the name of an orphaned blob after a crash. A backup keeps such a file until it becomes
+//! primary, or has a full catch-up.
+//!
 //! # Layout
 //!
 //! Names and marks are [private rows](crate::private_rows) under their offset in the journal (8, big endian). A row of

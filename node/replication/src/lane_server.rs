@@ -4,6 +4,9 @@
 //!
 //! - A write follows the earlier operations on its file, except other writes. Any other operation follows them all.
 //! - An operation on names follows the earlier creations of files and directories.
+//!
+//! The shards of the backup's node could serve lanes too, but a disk of `more_data` that hangs would then stop their
+//! clients.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

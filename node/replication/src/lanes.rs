@@ -5,6 +5,12 @@
 //!
 //! A backup keeps the order of the operations on a file within a lane. So those on a blob need no reply before its
 //! sync. A lane that fails breaks its link, and its operations wait until that is released.
+//!
+//! The directories are synced beside the blob. An upload therefore waits for two round trips: its sync and its log
+//! record.
+//!
+//! A file that was closed without a sync is not touched again until the backups have closed it. Otherwise the late
+//! writes of a cancelled upload could overtake the operations of another shard.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::convert::Infallible;

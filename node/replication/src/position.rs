@@ -7,6 +7,14 @@
 //! - A dropped replica makes the same comparison: see `former`.
 //!
 //! Everything here blocks.
+//!
+//! The members cannot tell that a primary has lost changes if they return from the same snapshot. A learner knows a
+//! change as confirmed from its rows, or from the header of a later batch. It accepts the catch-up anyway if the
+//! operator has forced a primary since they parted.
+//!
+//! A backup that replaces a silent primary asks the other backups for at most 2 s. It does not wait for the silent one,
+//! so a failover between two replicas takes no longer. If it is itself from a snapshot, the members or the refusal of
+//! the newer replica show that.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,10 @@
 //! Collects what a node reports with each request for the overview: its site, room and groups.
+//!
+//! Nodes report their zone, host, room and catch-ups with each request for the overview. No member stores them, so they
+//! work before the cluster version is raised. Nodes remember the zones of the others, and tell them to a new leader.
+//!
+//! A new leader calls its overview partial until all nodes have reported, for at most 3 s. No replica is placed
+//! meanwhile.
 
 use std::cell::{Cell, RefCell};
 use std::cmp::Reverse;

@@ -1,6 +1,10 @@
 //! Keeps a catch-up from replacing intact bytes by damaged ones of the primary. Everything here blocks.
 //!
 //! The rows of the primary decide what is intact: those of the learner may lack its last files.
+//!
+//! The learner verifies its own bytes against the new rows, and keeps those that match, inside the copied file. It also
+//! keeps the files that rows refer to and the primary lacks. A block that the primary's disk cannot read is copied as
+//! zeros, which the checksums mark: all other files get their copy.
 
 use std::io;
 use std::path::Path;

@@ -6,6 +6,8 @@
 //! A learner keeps its old state whole if both states fit. Otherwise it removes as many blobs as it must, of those that
 //! only the old rows refer to. Its catch-up has passed the check for newer changes by then.
 //!
+//! A replica that returns may count the bins of its node as room; a first copy may not.
+//!
 //! # Crash
 //!
 //! The file `incomplete` is durable before the first removal, and the switch removes it.

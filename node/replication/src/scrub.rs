@@ -1,6 +1,12 @@
 //! Finds damage on a backup before a failover needs its bytes. A catch-up then repairs it.
 //!
 //! The backup verifies its blobs against its own rows, and the primary lets it compare those with the primary's.
+//!
+//! The rows are compared at the same point of the stream, and a difference ends the connection. A file is copied again
+//! only once, since the primary may have no better bytes. For rows the primary counts: the tree has checksums of its
+//! own, so only a bug or bad memory changes one.
+//!
+//! The comparison of the rows of a backup begins anew with each connection. The search for damaged blobs continues.
 
 use std::convert::Infallible;
 use std::io;

@@ -1,6 +1,14 @@
 //! New state of a learner, beside its old one.
 //!
 //! [`crate::switch`] has its layout. Everything here blocks.
+//!
+//! The new tree of an interrupted full catch-up gets marks too. It stores the key from which it needs rows, and the
+//! fingerprint of each file that is complete and durable. The next attempt, also that of another primary, updates the
+//! rows by the journal, and reads none of those files again.
+//!
+//! A catch-up reads the first header of each segment. A resumed one also lists each directory of blobs again.
+//!
+//! A learner copies a changed segment or an unfinished upload on its own disk, before it writes the new chunks.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::io;

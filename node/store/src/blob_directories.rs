@@ -2,6 +2,8 @@
 //!
 //! Each takes an inode and a block, which a small disk would run out of. All shards create files in them, and the
 //! committer of the log removes them.
+//!
+//! A group with replicas keeps the empty directories of its blobs.
 
 use std::collections::HashSet;
 use std::io;

@@ -1,6 +1,8 @@
 //! Fingerprints of the files of the store, by which two replicas find equal ones without reading them.
 //!
 //! Equal fingerprints mean that one file can stand for the other. A file without one must be copied.
+//!
+//! The fingerprint of a blob consists of the checksums of its file, and that of a full segment is its first header.
 
 use std::collections::{HashMap, HashSet};
 use std::io;

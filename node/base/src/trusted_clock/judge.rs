@@ -1,4 +1,10 @@
 //! Decides how far the wall clock is trusted. It reads no clock itself.
+//!
+//! While most members disagree, new data gets at least their time. A machine without a hardware clock starts with the
+//! time of its shutdown, and its last trusted time agrees with that. The members' time applies from their first
+//! replies, some seconds after the start.
+//!
+//! One member confirms no clock, but a majority of one still objects.
 
 use std::fmt;
 use std::time::Instant;

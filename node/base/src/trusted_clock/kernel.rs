@@ -1,4 +1,7 @@
 //! The kernel's opinion of its wall clock.
+//!
+//! A lone machine cannot tell a month of downtime from a wrong clock. It asks the kernel whether a service synchronizes
+//! the clock. That is why the systemd unit allows `adjtimex`.
 #![allow(unsafe_code, reason = "adjtimex(2) has no safe wrapper")]
 
 /// Difference that the two readings of the clock may have, in seconds.

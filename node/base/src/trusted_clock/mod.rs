@@ -3,6 +3,9 @@
 //! The wall clock is one witness. It counts while it agrees with the last trusted time plus the running time since.
 //! Otherwise data ages by that running time, until the kernel, the members or the operator confirm the wall clock.
 //!
+//! `TrustedTime` cannot be made from a number, so the expiry of bins, events and quarantine, and the walk of a
+//! retention rule, do not compile with another clock.
+//!
 //! # Layout
 //!
 //! `DATA/clock` has the last trusted time, in decimal Unix milliseconds. The word `leaped` follows it in the day after

@@ -1,4 +1,9 @@
 //! A primary keeps its role only while its disk works, or while no backup has a better one.
+//!
+//! A primary with a sick disk asks its backups to store probes, and passes the role to one that stores three in a row,
+//! each within a second. Simply ending its heartbeats would need no question, but equally slow replicas would then take
+//! the role from each other for ever. The primary ends its epoch before the transfer, so if that request is lost, a
+//! failover follows.
 
 use std::convert::Infallible;
 use std::time::Duration;

@@ -1,4 +1,8 @@
 //! A primary finds the large blobs that it lacks, and restores them from its backups.
+//!
+//! A primary copies a missing blob from a backup, and verifies it before it gets its name. A backup ends its
+//! connection, and gets the blob in a full catch-up. If the primary lacks the blob too, the backup counts as complete,
+//! so a lost file blocks no change of roles.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;

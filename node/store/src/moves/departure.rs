@@ -1,4 +1,7 @@
 //! Source of a move: sends all rows of an association with their blobs, then those that have changed.
+//!
+//! The source needs about 50 bytes of memory for each directory. A round notes 32 MiB of changed keys, and beyond that
+//! sends their whole directories.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;

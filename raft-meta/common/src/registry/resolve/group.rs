@@ -1,4 +1,7 @@
 //! Rules of groups. `docs/reasons/replication.md` explains them.
+//!
+//! The move of a replica is one command, which the row of the group keeps until the primary has dropped the old
+//! replica. An addition and a removal would leave one replica too many if `filegridctl` ended between them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
