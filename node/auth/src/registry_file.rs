@@ -6,6 +6,15 @@
 //!
 //! The time without contact to the cluster counts from the modification time of `registry.json`, so a restart does not
 //! extend it.
+//!
+//! # Layout
+//!
+//! `registry.json` is replaced atomically. Its modification time is when it was last known to be current, to 10
+//! seconds.
+//!
+//! `registry.changes-0` and `registry.changes-1` have one change a line: the CRC32 of the JSON in eight hexadecimal
+//! digits, a space, `{"from":[revision,chain],"changes":[…]}`, and a line feed. A reader applies the lines whose `from`
+//! is the present position of the registry, and stops at the first damaged line of each file.
 
 use std::fs::{File, OpenOptions};
 use std::io::{ErrorKind, Write as _};

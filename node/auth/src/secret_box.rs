@@ -14,6 +14,13 @@
 //! the encrypted secret and the tag (16) of AES-256-GCM. The associated data is the context, which names the object
 //! that the secret belongs to, so a secret cannot be moved to another object. `MARK` is the [`secret_mark`] in
 //! hexadecimal, in a text that a new key has sealed again.
+//!
+//! The contexts are `webhook/ID`, `resource/ID` for the credentials of a resource, `configuration/ASSOCIATION/NAME`,
+//! `totp/ASSOCIATION/ID`, `id-key`, and `signing-key/KID` for the private part of a signing key, which earlier versions
+//! stored as plain Base64. By the mark, unfinished uploads recognise the password of their share link.
+//!
+//! The secret in the URL of a share link is Base64url of its ID, encrypted as one block of AES-256, so it is short,
+//! stable, and in no backup. That key is derived from the secrets key by HKDF-SHA-256 with the text `id/share link`.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -1,7 +1,20 @@
 //! Rows that a replica keeps for itself in its tree. Everything here blocks.
 //!
-//! Their keys begin with 0xff, so the store, the copy of the tree and earlier versions skip them. `docs/format.md`
-//! lists them.
+//! Their keys begin with 0xff, so the store, the copy of the tree and earlier versions skip them.
+//!
+//! # Layout
+//!
+//! An offset counts the bytes of the journal (8, big endian).
+//!
+//! | key after 0xff | value |
+//! |---|---|
+//! | `j`, offset | names, each with its length (2): the key of a row, or 0xff and the path of a file |
+//! | `m`, offset | a mark: its random ID (8), and the start number of the last applied record (4) |
+//! | `w`, key of a row `a` | CRC32 of that row as the journal has seen it last |
+//! | `s`, key | staged row of a catch-up: 1 and its new value, or 0 for a removal |
+//! | `c` | key from which a full catch-up needs rows |
+//! | `f`, path | fingerprint of a file that a full catch-up has copied (16) |
+//! | `v` | blob after which the search for damage continues (16) |
 
 use std::io;
 use std::ops::{ControlFlow, Range};

@@ -96,7 +96,7 @@ impl NodeState {
     ///
     /// A `DATA` without a state gets one with `logs` logs, for the node ID `wanted` if it is given.
     ///
-    /// `closed` is kept until the logs have been recovered.
+    /// `closed` is kept until the logs have been recovered, so that a start that was refused is refused again.
     ///
     /// # Errors
     ///

@@ -8,11 +8,13 @@
 //! | kind | payload |
 //! |---|---|
 //! | 1 entry | term (8), leader (8), index (8), kind (1): 0 blank, 1 commands, 2 members; then its payload |
-//! | 2 state | member (8), vote: term (8), member (8), granted (1); committed: id (25); purged: id (25) |
+//! | 2 state | member (8), vote: term (8), member (8), flags (1); committed: id (25); purged: id (25) |
 //! | 3 cut | index (8): entries from this one on are removed |
 //!
 //! An ID takes 25 bytes: 1, term, leader and index; or 0 and zeros for none. The first record of every segment
 //! is a state, so the oldest segments can be removed without loss of the state.
+//!
+//! The flags of the vote are 1 if it exists, and 2 if a quorum has granted it.
 
 use bytes::{Buf, BufMut, Bytes};
 use filegrid_journal::codec::Kind;

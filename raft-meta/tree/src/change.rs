@@ -192,6 +192,7 @@ impl Op {
 /// Numbers of a change's optional fields.
 mod field {
     pub(super) const ORIGIN: u16 = 1;
+    /// Sequence of the first event (8 bytes), then one byte for each operation: 0 or the kind of its event.
     pub(super) const EVENTS: u16 = 2;
     /// Optional fields of rows.
     ///

@@ -1,6 +1,13 @@
 //! Events of a change: what clients see of it, and who caused it.
 //!
 //! A link's event stores the creator of the link, because the link may be deleted before somebody reads the event.
+//!
+//! # Layout
+//!
+//! The kinds of actors are 0 the server, 1 an API user, 2 an account, 3 a link, 4 an operator, 5 a retention rule and 6
+//! a flow. From the cluster version 0.5 on, 7 is a bucket mirror. With the cluster version 0.4, the name of a link has
+//! three lines: its ID, the kind of its creator as text, and the name of its creator. Activities and entries of the bin
+//! store the same name.
 
 use std::net::{IpAddr, Ipv6Addr};
 

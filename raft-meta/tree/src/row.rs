@@ -3,8 +3,7 @@
 //! # Layout
 //!
 //! One byte for the kind (1 file, 2 directory), then an rkyv archive of the struct: little endian, unaligned,
-//! with the root object at the end. The bytes are validated before each access. `docs/format.md` lists the
-//! fields.
+//! with the root object at the end. The bytes are validated before each access.
 //!
 //! A row with [optional fields](Fields) has the kind 3 or 4, then the length of the fields (4 bytes, little endian),
 //! the fields and the same archive. A new property of an entry is a new number in `field`, and needs no migration.
@@ -229,11 +228,10 @@ impl DirRow {
 /// 2. Add a method to [`Row`] or [`FileRow`] that reads it, and one that sets it for `resolve/`. The field stays
 ///    when the entry moves or gets new content, unless `resolve/` removes it.
 /// 3. If listings need it, add a method to [`RowRef`], which reads it in place with [`RowRef::field`].
-/// 4. Describe it in `docs/format.md`.
 mod field {
     /// Properties that WebDAV clients have set, as [`Properties`](crate::Properties).
     pub(super) const PROPERTIES: u16 = 1;
-    /// Present for a placeholder, whose client sends the content later: the [`Origin`](crate::Origin).
+    /// Present for a placeholder, whose client sends the content later: the [`Origin`](crate::Origin), or empty.
     pub(super) const PLACEHOLDER: u16 = 2;
     /// Location of the content at a storage target, as [`RemoteContent`](crate::RemoteContent).
     pub(super) const REMOTE: u16 = 3;
@@ -244,6 +242,8 @@ mod field {
     /// For the directory of a bin: position (16, little endian) after which its entries are.
     pub(super) const BIN_START: u16 = 6;
     /// MD5 and SHA-1 of the content, as [`FileDigests`](crate::FileDigests).
+    ///
+    /// The field is ignored unless its size and CRC32 are the row's.
     pub(super) const DIGESTS: u16 = 7;
     /// Present for a directory that the server has created in advance, until a client creates or moves it.
     pub(super) const UNCLAIMED: u16 = 8;

@@ -1,4 +1,4 @@
-//! Kinds of rows: the first byte of each key. `docs/format.md` lists the keys and values.
+//! Kinds of rows: the first byte of each key. `docs/format.md` leads to the keys and values.
 //!
 //! Code that selects kinds uses a `match` without a catch-all arm, so a new kind fails to compile until it is
 //! classified. Catch-ups, `tree.copy` and backups copy rows of all kinds.

@@ -5,6 +5,8 @@
 //!
 //! Secrets are compared with those last applied, not with the stored ones. A comparison with Argon2 hashes would take
 //! seconds, and would undo a password that its owner has changed.
+//!
+//! A digest is the first 16 bytes of an HMAC-SHA-256.
 
 use std::collections::BTreeMap;
 

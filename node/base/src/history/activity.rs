@@ -5,6 +5,11 @@
 //! The fields of the kind in a [`Record`]: ID of the account or 0; 0 without a file, 2 if its end was sent, 1 for its
 //! beginning, 3 for another part; with a file its version, size and sent bytes; after a 3 the offset of the part; then
 //! the further facts as JSON, if there are any.
+//!
+//! A move stores its source in the second path of the record. A copy stores its destination there, and the job of a
+//! flow stores its local source, or else its first result. With the cluster version 0.4, the first path of a login is
+//! the root of its account. The kinds 51 to 55 are written only with the cluster version 0.4, and 56 to 58 only with
+//! 0.5.
 
 use std::ops::Range;
 

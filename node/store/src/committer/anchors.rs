@@ -17,6 +17,10 @@
 //! Row of a consumer: `w`, `b`, association (16), ID of the link (16), index of the path (1); mark (4, little endian),
 //! [`AnchorState`] (1), directory (16), name.
 //!
+//! The state is 0 for a present entry, 1 for a deleted one, and 2 for one that has left the root of the link. The mark
+//! is the CRC32 of the root and the path in the link's settings. A node binds each link without a matching row to the
+//! entry at that path, at its start and at each use.
+//!
 //! # Crash
 //!
 //! A change and its anchors are in one batch of the log. Only memory has the departures, so a restart between the

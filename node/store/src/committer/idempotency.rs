@@ -16,6 +16,8 @@
 //! | `wyq`, owner, number (8, big endian) | time in Unix milliseconds (8), digest of the key (16) |
 //! | `wyu`, owner | number of the oldest key (8), number of the next key (8) |
 //!
+//! A digest is the first 16 bytes of a SHA-256.
+//!
 //! # Crash
 //!
 //! These rows are in the same batch of the log as the files or the new upload. After a crash there are all or none.

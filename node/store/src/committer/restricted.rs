@@ -11,6 +11,8 @@
 //! - Mark: `w`, `c`, association (16), directory (16); IDs of accounts by restricted path, as JSON.
 //! - Signpost: the same key, followed by the name of a subdirectory that may lead to a mark; empty.
 //!
+//! In a mark, `file:` precedes the path of a file in the directory.
+//!
 //! # Crash
 //!
 //! A change and its rows are in one batch of the log.

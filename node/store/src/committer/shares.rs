@@ -6,6 +6,7 @@
 //!
 //! Row of a consumer: `w`, `h`, association (16), ID of the link as text; numbers of downloads, of uploaded files, of
 //! their bytes, and of the files and directories that uploads have created (8 each, little endian).
+//! A missing number is 0.
 //!
 //! # Crash
 //!

@@ -14,6 +14,8 @@
 //! Record: kind (1), length of the key (2, little endian), the key and the value. The kinds are 1 upload of an
 //! account, 2 end of any upload, without a value, 3 upload resource, and 4 note about a published one, under the key of
 //! the upload.
+//!
+//! In the index of blobs, the reference of an upload is its ID with an empty name. That holds for upload resources too.
 
 mod index;
 mod lookup;

@@ -9,6 +9,8 @@
 //! the JSON, then the content as a row of kind 1.
 //!
 //! Key of a published one: `c`, log, association (16), ID (16). Value: JSON of [`PublishedUpload`].
+//!
+//! A partial upload of tus has the path `/`, at which no version can publish a file.
 
 use filegrid_tree::{
     AssociationId, BlobId, Change, FileContent, FileRow, Id, Op, Protocol, Row, RowKind, TreePath,
