@@ -2,6 +2,14 @@
 //!
 //! `X` is a cell that is tested. Any other word is the reason why the promise does not apply to the way. A row with
 //! too few cells does not compile.
+//!
+//! To add a row:
+//!
+//! 1. Declare a `Way` in the file of its protocol in `ways`: its verb, its login, the operations that it covers, and a
+//!    function that sends them. That function returns a refusal as an error, and asserts nothing.
+//! 2. Add its line to the table, with `X` or a reason in each column.
+//!
+//! A new promise needs a variant of `Column`, a cell in each row, and a test in `promises`.
 
 use super::way::Way;
 use super::ways::{browser, dav, flow, ftp, link, login, operator, rest, scp, sftp, share};

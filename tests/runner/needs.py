@@ -88,7 +88,7 @@ def has_io_uring() -> bool:
 
 @functools.cache
 def is_met(need: str) -> bool:
-    """Returns true if this machine meets a need. docs/testing.md lists the kinds."""
+    """Returns true if this machine meets a need."""
     match need.split(":"):
         case ["python", module]:
             return output_of("python3", "-c", f"import {module}") is not None

@@ -2,6 +2,16 @@
 //!
 //! A command sets only the address, the login, the trust in the node, and an exit status for failures. All else stays
 //! at the defaults of its client.
+//!
+//! `tests/run senders::table::rclone` sends three files or a few more in each cell of a row. `tests/run --long
+//! a_hundred_files` sends 100 files with rclone, lftp, paramiko and basic-ftp.
+//!
+//! To add a client:
+//!
+//! 1. Add a row with its needs, its shell command, and the options of node and account that it requires. A library
+//!    also needs a small driver program in this folder.
+//! 2. Add its package to `tests/runner/install.py`.
+//! 3. Run `tests/run senders::manual`, which prints the table that `docs/clients.md` must contain.
 
 use crate::senders::sender::Protocol::{Ftp, Ftps, Scp, Sftp, WebDav};
 use crate::senders::sender::Sender;

@@ -1,4 +1,7 @@
 //! Quotas of users: the room for an upload, and the space that clients see.
+//!
+//! A large request is refused if free space, garbage and bins together are below `low_water_mib` plus its length, even
+//! while `filegrid_disk_low` is 0.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -5,6 +5,9 @@
 //!
 //! A large file is cached only when it is read from its beginning, so that a look at a video or at the index of a ZIP
 //! file does not cost the whole download.
+//!
+//! The row of an archived or evicted file has a target and a key instead of extents. `FileReader` reads it through
+//! `RemoteStore`, so downloads by all protocols work.
 
 use std::cell::{Cell, RefCell};
 use std::ops::Range;

@@ -1,4 +1,8 @@
 //! Garbage collection: removes files of unused large blobs, and recycles segments without live bytes.
+//!
+//! Once a second, `Committer::reclaim` selects free segments without pinned blobs, and `compact` copies the last blobs
+//! out of others. The committer then syncs the local tree, which could need the records until then. `Log::release`
+//! keeps the file with its old batches, until the log overwrites it under a new generation.
 
 use std::rc::Rc;
 use std::time::Duration;

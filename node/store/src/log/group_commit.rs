@@ -2,6 +2,8 @@
 //!
 //! Few large batches would make all clients get their replies and send again at the same time, while the disk is idle.
 //! Joining short batches into one write would copy their bytes again.
+//!
+//! The last free segments are left to deletes. If no new segment can be created, moves and renames are refused too.
 
 use std::rc::Rc;
 use std::time::Duration;
