@@ -3,7 +3,7 @@
 //! The member begins empty, and the node of its machine sends it accounts, groups and tree. The member then makes the
 //! replicas of that node primary.
 //!
-//! The old state is not used, because that of a learner may be much older than the copy of the node.
+//! The old state is not used, because the state of a learner may be much older than the copy of the node.
 //!
 //! # Crash
 //!

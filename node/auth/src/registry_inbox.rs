@@ -3,7 +3,7 @@
 //! Each is a file in `DATA/registry.inbox`. The node submits them to the metadata cluster, now or after its
 //! next start.
 //!
-//! So `filegrid add-user` needs no certificate, and works while the node or the cluster is away.
+//! With the inbox, `filegrid add-user` needs no certificate, and works while the node or the cluster is away.
 
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt as _;

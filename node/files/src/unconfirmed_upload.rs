@@ -1,7 +1,7 @@
 //! Uploads that their client has not confirmed. They may be incomplete, so only the bin gets them.
 //!
-//! The entry of the bin is an ordinary row operation without an event. It shares its blobs with the interrupted upload
-//! that the client can resume.
+//! The entry of the bin is written by an ordinary row operation without an event. The entry shares its blobs with the
+//! interrupted upload that the client can resume.
 
 use filegrid_auth::Scope;
 use filegrid_base::error::Error;

@@ -3,7 +3,8 @@
 //! Only a file that the server shows proves something. A missing one may have been renamed and taken, collected under
 //! its temporary name, or cleaned up, so it leaves the decision to a person.
 //!
-//! The price is that a kill can leave up to four uncertain jobs of a flow if the partner takes each arrival at once.
+//! The price of this caution is that a kill can leave up to four uncertain jobs of a flow if the partner takes each
+//! arrival at once.
 
 use filegrid_targets::{Partner, PartnerError, PartnerFile};
 

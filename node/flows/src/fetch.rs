@@ -3,7 +3,7 @@
 //! A partner may remove a file as soon as it is read, so a download is never thrown away on a guess. It goes to a
 //! temporary file first. If the source has vanished, or the attempt fails, the store holds it until the job ends.
 //!
-//! The file is temporary because the size of a download is unknown, and a failed commit would drop a staged blob.
+//! A download goes to a temporary file because its size is unknown, and a failed commit would drop a staged blob.
 //! Holding the download as a file in the tree would be simpler, but would show clients content that no scanner has
 //! passed.
 //!

@@ -1,6 +1,6 @@
 //! Frames of an FTP session between two nodes: commands, replies and file data on one connection.
 //!
-//! A connection for each transfer would need a token, and lose the order.
+//! A separate connection for each transfer would need a token, and lose the order.
 //!
 //! # Layout
 //!

@@ -6,8 +6,8 @@
 //!
 //! A seal exists only in memory and works once, so anything unexpected leads to an ordinary catch-up.
 //!
-//! The replicas are not equal if an operation was cancelled halfway. The successor replicates its own start to the
-//! others, so a drain copies nothing, and never leaves a file with one copy.
+//! Step 1 leaves equal replicas unless an operation was cancelled halfway. The successor replicates its own start to
+//! the others, so a drain copies nothing, and never leaves a file with one copy.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;

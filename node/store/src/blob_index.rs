@@ -1,7 +1,5 @@
 //! Index of blobs: the location of each, and the rows that refer to it.
 //!
-//! A blob with more than 64 references stores only the number of the further ones.
-//!
 //! # Layout
 //!
 //! Key: `b`, then the blob's ID (16 bytes). Value, little endian:

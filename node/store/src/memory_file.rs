@@ -6,9 +6,9 @@
 //! Contents share files of one huge page where possible: a socket takes such a content as one piece, not as one for
 //! each 4 KiB. The page stays until its last content is dropped, so the number of these files has a limit.
 //!
-//! One piece saves about 3 µs for 64 KiB. nginx gains the same from files that ext4 caches in large folios. Such pages
-//! take at most half as much memory again as the cache of hot files. Beyond that, and before Linux 6.1, each content
-//! has a file of its own.
+//! Sending 64 KiB as one piece saves about 3 µs. nginx gains the same from files that ext4 caches in large folios. The
+//! huge pages take at most half as much memory again as the cache of hot files. Beyond that, and before Linux 6.1, each
+//! content has a file of its own.
 //!
 //! The pages of the log cannot serve for `sendfile`, because a segment may be recycled while a socket still refers to
 //! them.

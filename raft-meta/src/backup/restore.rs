@@ -2,8 +2,8 @@
 //!
 //! The restored members form a new cluster, which continues from the state of the backup.
 //!
-//! Its first entry is named after the checksum of the backup, so that members restored from different backups are not
-//! taken for equal.
+//! The first entry of that cluster is named after the checksum of the backup, so that members restored from different
+//! backups are not taken for equal.
 
 use std::collections::BTreeMap;
 use std::fs::File;

@@ -3,8 +3,8 @@
 //! The bin is a directory in [`ROOTS`] beside the root of the association, so no path leads to it. A directory moves
 //! there with its contents in one operation, and back in another.
 //!
-//! Old clients would synchronize a directory such as `/.bin`, and each listing would have to skip files that are
-//! flagged as deleted. Entries are named by their time, so they need no index.
+//! Old clients would synchronize a visible bin such as `/.bin`. With a flag for deleted files, each listing would have
+//! to skip them. Entries are named by their time, so they need no index.
 //!
 //! # Layout
 //!

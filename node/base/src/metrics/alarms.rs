@@ -3,9 +3,9 @@
 //! They are the rules of `packaging/monitoring/alerts.yml` that a node can evaluate itself. A state raises its alarm
 //! without the rule's delay. A rate must last, since each failover causes a burst of errors and slow writes.
 //!
-//! So the console needs no Prometheus. A process cannot count its own restarts, and only members count rejected
-//! changes, so these two alarms are missing. `FilegridNoStatus` and `FilegridNoRelay` are added, so that a silent or
-//! unreachable node does not look healthy.
+//! Nodes evaluate the rules so that the console needs no Prometheus. A process cannot count its own restarts, and only
+//! members count rejected changes, so these two alarms are missing. `FilegridNoStatus` and `FilegridNoRelay` are added,
+//! so that a silent or unreachable node does not look healthy.
 
 use std::collections::VecDeque;
 

@@ -4,7 +4,7 @@
 //! step changes that set once, 64 positions at a time. So nothing backtracks, and a match costs at most the length of
 //! the glob times a 64th of the length of the path.
 //!
-//! A regular expression can take a hundred milliseconds for one path.
+//! No regular expression is used, because one can take a hundred milliseconds for one path.
 
 use std::iter::Peekable;
 use std::str::Chars;

@@ -4,8 +4,8 @@
 //! changes it when the entry moves or is deleted. Readers find out here what has happened to the directories above the
 //! entry, and store the end of a link, so that it lasts.
 //!
-//! A pass every 10 minutes does the same, and so does one before a directory is restored. The committer would have to
-//! search all links at each move of a directory.
+//! A pass over all links also stores these ends, every 10 minutes and before a directory is restored. The committer
+//! would have to search all links at each move of a directory.
 
 use std::collections::HashSet;
 

@@ -2,7 +2,8 @@
 //!
 //! They give a file its place in a queue. For some days they also keep archive rules, but no eviction, away from it.
 //!
-//! Cold storage classes need hours for each read, and a cached copy must not block an upload.
+//! Archive rules wait because cold storage classes need hours for each read. Eviction does not wait, because a cached
+//! copy must not block an upload.
 //!
 //! # Layout
 //!

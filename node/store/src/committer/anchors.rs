@@ -3,8 +3,8 @@
 //! An anchor names a directory by its ID, so the move of a parent changes none. The committer changes an anchor when a
 //! change moves or deletes the entry itself. Nothing needs to be at the place yet.
 //!
-//! Paths would have to be rewritten for each link when a parent moves. Following the stored events would need a
-//! consumer that never falls behind.
+//! Without anchors, paths would have to be rewritten for each link when a parent moves. Following the stored events
+//! would need a consumer that never falls behind.
 //!
 //! Anchors are rows of the home node. The registry keeps the paths that the owner has set, so a move needs no metadata
 //! cluster, and nodes and members of earlier versions see nothing new. A lost disk loses the anchors.

@@ -2,8 +2,9 @@
 //!
 //! The logs keep every record after the positions of the copy, so both together have every change.
 //!
-//! The metadata member's rows are not enough: they lack resumable uploads and the locations of small files, and one
-//! power cut can damage both. The copy is a separate file, because hard links to the tables would share their damage.
+//! The metadata member's rows could not replace the copy: they lack resumable uploads and the locations of small files,
+//! and one power cut can damage both. The copy is a separate file, because hard links to the tables would share their
+//! damage.
 //!
 //! # Layout
 //!

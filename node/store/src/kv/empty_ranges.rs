@@ -3,8 +3,8 @@
 //! Until a compaction, a removed row leaves a tombstone that each scan must pass. fjall does not report tombstones, so
 //! the time of a search decides if its range is worth remembering. The time never affects which rows a scan finds.
 //!
-//! Each poll of an empty inbox would otherwise pass the tombstones of all files that have left it. Forcing a compaction
-//! would rewrite other rows too.
+//! Without these ranges, each poll of an empty inbox would pass the tombstones of all files that have left it. Forcing
+//! a compaction would rewrite other rows too.
 //!
 //! # Ensures
 //!

@@ -4,7 +4,7 @@
 //! Those with a URL are in `upload_resource`. The metadata cluster does not get them: their records are outside the
 //! log's sequence, and they are no rows of the tree.
 //!
-//! These uploads belong to the store, so that all protocols share them.
+//! Resumable uploads belong to the store, so that all protocols share them.
 //!
 //! # Layout
 //!

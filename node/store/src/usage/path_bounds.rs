@@ -3,7 +3,7 @@
 //! With them, a move is checked against the limits of paths without reading what it moves. A bound only rises, so it
 //! may exceed the present paths. It leaves out files, so that uploads do not change it.
 //!
-//! An exact value would need a search after each delete.
+//! An exact bound would need a search after each delete.
 
 use filegrid_tree::{AssociationId, DirId, NAME_MAX_BYTES, PathSize, View, ViewError, Visit};
 

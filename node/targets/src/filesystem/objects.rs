@@ -1,7 +1,7 @@
 //! Object store over files. An object is written under a temporary name, and appears by a rename.
 //!
-//! So a file server never passes on half of a file. The local store of `object_store` would not do: it refuses metadata
-//! and some names, and sets no modification times.
+//! Because of the rename, a file server never passes on half of a file. The local store of `object_store` would not do:
+//! it refuses metadata and some names, and sets no modification times.
 
 use std::fmt;
 use std::sync::Arc;

@@ -3,7 +3,8 @@
 //! A node with room for the group always wins against one without. Then a place is better if it shares its zone with
 //! fewer replicas of the group, then its host, then if its node has fewer replicas, and then more free space.
 //!
-//! All of them use this one function, so a rebalance always ends the alarm, and no primary undoes its steps.
+//! Primaries, the alarm and the rebalance use the same score, so a rebalance always ends the alarm, and no primary
+//! undoes its steps.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::{BTreeMap, BTreeSet};
