@@ -231,7 +231,9 @@ impl DirRow {
 mod field {
     /// Properties that WebDAV clients have set, as [`Properties`](crate::Properties).
     pub(super) const PROPERTIES: u16 = 1;
-    /// Present for a placeholder, whose client sends the content later: the [`Origin`](crate::Origin), or empty.
+    /// Present for a placeholder, whose client sends the content later.
+    ///
+    /// The value is the [`Origin`](crate::Origin), or empty.
     pub(super) const PLACEHOLDER: u16 = 2;
     /// Location of the content at a storage target, as [`RemoteContent`](crate::RemoteContent).
     pub(super) const REMOTE: u16 = 3;
