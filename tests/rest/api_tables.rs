@@ -16,7 +16,7 @@ use std::collections::HashMap;
 use std::fmt;
 
 use filegrid_harness::Server;
-use filegrid_harness::scripts::{folder, page};
+use filegrid_harness::scripts::{check_tables, folder};
 use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
@@ -219,24 +219,14 @@ impl Documents {
         rows
     }
 
-    /// Returns a page with current tables.
-    fn update(&self, page: &str) -> String {
-        let (mut updated, mut rest) = (String::new(), page);
-        while let Some((before, tail)) = rest.split_once("<!-- ") {
-            let (marker, tail) = tail.split_once(" -->\n").expect("a marker must end its line");
-            let words: Vec<_> = marker.split_whitespace().collect();
-            let rows = match words[..] {
-                ["fields", schema, ref names @ ..] => self.fields(schema, names, &named_fields(page, schema)),
-                ["parameters", method, path] => self.parameters(method, path),
-                ["routes", ref patterns @ ..] => self.routes(patterns),
-                _ => panic!("unknown marker: {marker}"),
-            };
-            let end = format!("<!-- /{} -->", words[0]);
-            let (old, tail) = tail.split_once(&end).expect(&end);
-            updated.extend([before, "<!-- ", marker, " -->\n", &table(&rows, old), &end]);
-            rest = tail;
+    /// Returns the rows for a marker of a page.
+    fn rows_of(&self, page: &str, marker: &[&str]) -> Rows {
+        match *marker {
+            ["fields", schema, ref names @ ..] => self.fields(schema, names, &named_fields(page, schema)),
+            ["parameters", method, path] => self.parameters(method, path),
+            ["routes", ref patterns @ ..] => self.routes(patterns),
+            _ => panic!("unknown marker: {marker:?}"),
         }
-        updated + rest
     }
 }
 
@@ -284,20 +274,11 @@ fn the_tables_of_the_manual_match_the_openapi_documents() {
         server.ask_admin("", "GET", "/openapi.json", &Value::Null),
     ];
     let documents = Documents(responses.map(|response| serde_json::from_slice(&response.body).unwrap()));
-    let may_write = std::env::var_os("FILEGRID_UPDATE_DOCS").is_some_and(|value| value == "1");
     for entry in std::fs::read_dir(folder()).unwrap() {
         let name = entry.unwrap().file_name().into_string().unwrap();
-        let old = page(&name);
-        let new = documents.update(&old);
-        if new != old {
-            let difference = old.lines().zip(new.lines()).find(|(old, new)| old != new);
-            assert!(
-                may_write,
-                "docs/api/{name} differs from the OpenAPI documents: {difference:#?}; edit node/api/src/openapi, \
-                 and run this test with FILEGRID_UPDATE_DOCS=1"
-            );
-            std::fs::write(folder().join(name), new).unwrap();
-        }
+        check_tables(&name, |page, marker, old| {
+            table(&documents.rows_of(page, marker), old)
+        });
     }
 }
 

@@ -5,6 +5,7 @@ use std::process::{Command, Output};
 
 use filegrid::config::RawConfig;
 use filegrid_harness::built_programs;
+use filegrid_harness::scripts::check_tables;
 
 fn run(directory: &Path, variables: &[(&str, &str)], arguments: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_filegrid"));
@@ -54,27 +55,11 @@ fn table_of_commands(program: &Path, old_table: &str) -> String {
     format!("| command | purpose | see |\n|---|---|---|\n{rows}")
 }
 
-/// With `FILEGRID_UPDATE_DOCS=1`, this test rewrites the tables instead of comparing them.
 #[test]
 fn manual_lists_the_commands_of_the_help() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/operations/commands.md");
-    let page = std::fs::read_to_string(&path).unwrap();
-    let mut expected = page.clone();
-    for name in ["filegrid", "filegridctl"] {
-        let marker = format!("<!-- commands {name} -->\n");
-        let start = expected.find(&marker).unwrap() + marker.len();
-        let end = start + expected[start..].find("<!-- /commands -->").unwrap();
-        let table = table_of_commands(&built_programs::directory().join(name), &expected[start..end]);
-        expected.replace_range(start..end, &table);
-    }
-    if std::env::var_os("FILEGRID_UPDATE_DOCS").is_some_and(|value| value == "1") {
-        std::fs::write(&path, expected).unwrap();
-    } else {
-        assert!(
-            page == expected,
-            "docs/operations/commands.md differs from --help; run this test with FILEGRID_UPDATE_DOCS=1"
-        );
-    }
+    check_tables("../operations/commands.md", |_, marker, old| {
+        table_of_commands(&built_programs::directory().join(marker[1]), old)
+    });
 }
 
 #[test]

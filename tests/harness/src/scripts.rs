@@ -37,6 +37,39 @@ pub fn page(name: &str) -> String {
     std::fs::read_to_string(folder().join(name)).unwrap()
 }
 
+/// Checks the generated tables of a page, or rewrites them if `FILEGRID_UPDATE_DOCS` is 1.
+///
+/// A table stands between markers such as `<!-- fields A b -->` and `<!-- /fields -->`. `generate` gets the page, the
+/// words of the first marker, and the old table.
+pub fn check_tables(name: &str, generate: impl Fn(&str, &[&str], &str) -> String) {
+    let old = page(name);
+    let (mut new, mut rest) = (String::new(), old.as_str());
+    while let Some((before, tail)) = rest.split_once("<!-- ") {
+        let (marker, tail) = tail.split_once(" -->\n").expect("a marker must end its line");
+        let words: Vec<_> = marker.split_whitespace().collect();
+        let end = format!("<!-- /{} -->", words[0]);
+        let (table, tail) = tail.split_once(&end).expect(&end);
+        new.extend([
+            before,
+            "<!-- ",
+            marker,
+            " -->\n",
+            &generate(&old, &words, table),
+            &end,
+        ]);
+        rest = tail;
+    }
+    new += rest;
+    if new != old {
+        let difference = old.lines().zip(new.lines()).find(|(old, new)| old != new);
+        assert!(
+            std::env::var_os("FILEGRID_UPDATE_DOCS").is_some_and(|value| value == "1"),
+            "a table of {name} differs from its source: {difference:#?}; run this test with FILEGRID_UPDATE_DOCS=1"
+        );
+        std::fs::write(folder().join(name), new).unwrap();
+    }
+}
+
 /// Returns the examples of a page. Any other block is an error, because it would remain untested.
 pub fn examples(name: &str) -> Vec<Example> {
     let page = page(name);
