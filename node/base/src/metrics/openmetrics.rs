@@ -393,7 +393,7 @@ fn totals(to: &mut DescriptorEncoder<'_>) -> fmt::Result {
     counter(to, "payload_copied", help, BYTES, |all| &all.payload_copied)?;
     let help = "Bytes that the scrub has read";
     counter(to, "scrubbed", help, BYTES, |all| &all.scrubbed)?;
-    let help = "Large blobs that did not match their checksums";
+    let help = "Stored contents that did not match their checksums";
     counter(to, "blobs_damaged", help, None, |all| &all.blobs_damaged)?;
     let help = "Damaged blobs that were fetched from another replica";
     counter(to, "blobs_repaired", help, None, |all| &all.blobs_repaired)?;
