@@ -37,7 +37,6 @@ const SETTINGS_OF_V0_5: &[&str] = &[
     "association",
     "everyVersion",
     "protects",
-    "protects",
     "refreshSeconds",
     "serverSideEncryption",
 ];
