@@ -28,7 +28,7 @@ fn closed(names: &[&str]) -> Value {
 }
 
 impl Office {
-    /// Starts a server with a mirror of this mode, or with protection alone. Its registry takes long to save.
+    /// Starts a server with a mirror of this mode, or with protection alone. Its registry saves slowly.
     fn start(mode: Option<&str>) -> Self {
         let (bucket, mut node) = (Bucket::start(), Server::start_with(&SETTINGS));
         node.allow_log("backup");

@@ -233,7 +233,7 @@ impl Store {
         }
     }
 
-    /// Returns a row with its checksums, if they are unknown and [`Self::request_content`] will never get them.
+    /// Returns a row with the checksums that [`Self::request_content`] will never get.
     ///
     /// A passive node fetches nothing, so it reads the object for each call. Other rows are returned unchanged.
     ///

@@ -72,7 +72,7 @@ impl Progress {
         saved.is_some_and(|(until, _)| until > moment) || self.is_current(part, registry)
     }
 
-    /// Returns true if some parts have saved all changes up to a moment, or are given up. Otherwise hurries them.
+    /// Returns true if some parts are saved up to a moment, or are given up. Otherwise hurries them.
     ///
     /// Failing rounds are given up after `patience_ms`, and at once if no restore would read this target.
     pub(super) fn flush(

@@ -78,7 +78,7 @@ impl Mirror {
         Ok(())
     }
 
-    /// Makes conflicts of some objects that the recovery has found outdated. Returns true if more may follow.
+    /// Makes conflicts of some objects that the recovery found outdated. Returns true if more may follow.
     ///
     /// A refresh would otherwise serve them as the present files, and so hide the loss.
     pub(super) fn note_outdated(&mut self) -> Result<bool, Error> {

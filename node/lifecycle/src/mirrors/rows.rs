@@ -12,7 +12,7 @@
 //! | `f` | path | an object at the target, see [`ObjectRow`] |
 //! | `h` | key | a held object of a bucket mirror may exist; no value, or the time until which it may appear, as JSON |
 //! | `m` | path | a file whose object is missing or outdated: the [`MissingFile`] as JSON |
-//! | `o` | path | the recovery has found an earlier version of a lost file, which becomes a conflict: an [`ObjectRow`] |
+//! | `o` | path | an earlier version of a lost file, which becomes a conflict: an [`ObjectRow`] |
 //! | `p` | | the [`Progress`] as JSON |
 //! | `q` | | the [queue](crate::cache::CacheQueue) of a bucket mirror |
 //! | `u` | path | time until which an unanswered request of a bucket mirror may arrive, as JSON |
@@ -72,7 +72,7 @@ pub(super) fn conflict_row(key: JobKey, path: &str) -> Vec<u8> {
     row_key(key, CONFLICT, path)
 }
 
-/// Returns the row that tells a bucket mirror that the object of a path is an earlier version of a lost file.
+/// Returns the row that tells a bucket mirror that an object is an earlier version of a lost file.
 ///
 /// `path` is that in the association's tree.
 pub(crate) fn outdated_row(

@@ -98,7 +98,7 @@ pub(super) fn has_version_of(object: &ObjectInfo, row: &FileRow) -> bool {
     object.version == Some(row.version) && object.may_have_content_of(row)
 }
 
-/// Returns true if an object has a version from before a file, or was written before the file if it names none.
+/// Returns true if an object is older than a file: by its version, or without one by its time.
 pub(super) fn is_earlier(object: &ObjectInfo, row: &FileRow) -> bool {
     object
         .version

@@ -142,7 +142,7 @@ impl Registry {
         self.shared_state(key).map(Arc::as_ref)
     }
 
-    /// Works like [`Registry::association_state`]. Later registries share the pointer until the association changes.
+    /// Works like [`Registry::association_state`]. The pointer stays until the association changes.
     #[must_use]
     pub fn shared_state(&self, key: AssociationId) -> Option<&Arc<AssociationState>> {
         self.tenants.get(&key)
