@@ -429,6 +429,10 @@ impl Volume {
     pub(crate) fn repair(&self) {
         // The kernel closes the files of a killed process's rings a moment later.
         poll(|| run(Command::new("umount").arg(&self.0)).status.success());
+        // Any mount namespace that has begun meanwhile keeps the failed filesystem alive, and with it its loop device.
+        let copy = self.0.with_extension("copy");
+        assert_success(&run(Command::new("cp").args([&self.image(), &copy])));
+        std::fs::rename(copy, self.image()).unwrap();
         self.mount();
     }
 }
