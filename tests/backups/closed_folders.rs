@@ -1,4 +1,4 @@
-//! No file returns from a bucket without the closed folder that was created for it in the last seconds.
+//! A restore shows no file to an account for which it was closed, whatever has changed in the last seconds.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::bucket::Bucket;
 use super::kit::{RecoveryKit, SETTINGS};
 use super::requests::{
-    create, download, pause, protect, put, rename, send, wait_until_mirrored, wait_until_saved,
+    create, download, get, pause, protect, put, rename, send, wait_until_mirrored, wait_until_saved,
 };
 
 const SECRET: &str = "/team/project/hr/salaries";
@@ -159,4 +159,22 @@ fn a_closed_folder_that_has_left_the_root_cannot_return_under_another_name() {
     assert_eq!(download(&node, &node.token, "/parked/hr/salaries"), SECRET);
     let back = json!({"Movelist": [{"from": "/parked", "to": "/team/back"}]});
     assert_eq!(node.json(&node.token, "/api/move", &back).status, 409);
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_account_that_was_given_an_emptied_directory_is_disabled() {
+    let office = Office::start(None);
+    let (node, bucket) = (&office.node, &office.bucket);
+    bucket.refuse(|key, _| key.starts_with(".filegrid/state/") && key.contains('-'));
+    node.call("/api/delete", json!({"Filelist": [SECRET]}));
+    let rounds = bucket.store.keys(".filegrid/state/").len();
+    let eve = json!({"Username": "eve", "Password": PASSWORD, "Chroot": "/team", "AccessRights": "RO"});
+    node.call("/ftpaccounts/create", eve);
+    let Office {
+        node,
+        bucket: _bucket,
+    } = office.lose_when(|bucket| bucket.store.keys(".filegrid/state/").len() > rounds);
+    assert_hidden(&node, "/project/hr/salaries", SECRET);
+    assert_eq!(get(&node, "/ftpaccounts/id/2")["enabled"], false);
 }

@@ -7,12 +7,13 @@
 //! |---|---|
 //! | `destinations` | the targets that receive backups |
 //! | `series`, `round` | when rounds of rows are written and removed; their names and bytes |
-//! | `tree_rows`, `registry_rows`, `server_keys` | what the rounds contain |
+//! | `tree_rows`, `access_rows`, `registry_rows`, `server_keys` | what the rounds contain |
 //! | `contents`, `content_search`, `stored_contents` | contents of files at a protecting target |
 //! | `cluster_backup` | hourly backups of an embedded member, which any kind of target takes |
 //! | `backup_upload`, `sealed_file` | upload and encryption |
 //! | `progress`, `status` | what is saved, and what the operator sees |
 
+pub(crate) mod access_rows;
 mod backup_upload;
 pub(crate) mod cluster_backup;
 mod content_search;
@@ -48,14 +49,13 @@ use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
 use self::destinations::{Destination, Destinations, trusted_target};
-use self::progress::Progress;
+use self::progress::{Part, Progress};
 use self::registry_rows::RegistryRows;
 use self::tree_rows::TreeRows;
 use crate::context::LifecycleContext;
 use crate::holders::has_lost_tree;
 use crate::mirrors::{MirroredFiles, Mirrors};
 
-pub(crate) use self::progress::Part;
 pub use self::server_keys::ServerKeys;
 pub use self::status::{BackupStatus, BackupTarget, Unprotected};
 
@@ -68,7 +68,7 @@ const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::fr
 /// Time that a stop waits for the last round.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Longest time that other work waits for a round, because a silent bucket fails only after minutes.
-const ROUND_TIMEOUT: Duration = Duration::from_secs(10);
+const ROUND_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval at which such work checks if the round is written.
 pub(crate) const ROUND_POLL: Duration = Duration::from_millis(25);
 /// Time for which objects stay that only the last round needs, while further rounds fail.
@@ -108,16 +108,13 @@ impl SavedRounds {
     /// Works like [`SavedRounds::flush`] for a mirror, which must not stand still while rounds fail.
     ///
     /// Only its own target and the protecting ones count, so no tenant's slow bucket delays the mirrors of others.
-    pub(crate) fn flush_for(&self, mirror: &MirroredFiles, part: Part, moment: Instant) -> bool {
+    pub(crate) fn flush_for(&self, mirror: &MirroredFiles, moment: Instant) -> bool {
         let Some(supervisor) = self.0.get().and_then(Weak::upgrade) else {
             return true;
         };
-        let mut jobs = supervisor.jobs_of(match part {
-            Part::Registry | Part::Member => AssociationId::NIL,
-            Part::Rows | Part::Contents => mirror.association,
-        });
+        let mut jobs = supervisor.jobs_of(mirror.association);
         jobs.retain(|job| job.key.id == mirror.target || job.status().protects);
-        moment + ROUND_TIMEOUT <= clock::monotonic() || supervisor.kind.flush(&jobs, &[part], moment, 0)
+        moment + ROUND_TIMEOUT <= clock::monotonic() || supervisor.kind.flush(&jobs, &[Part::Rows], moment, 0)
     }
 }
 
@@ -337,7 +334,7 @@ impl Backup<'_> {
 
     /// Waits until this target has the present registry.
     ///
-    /// Otherwise a restore could put files into a folder that was closed for them, and lack that closing.
+    /// Otherwise a restore could have the files of a folder, and lack the closing of that folder.
     async fn wait_for_registry(&self) {
         let mut jobs = self.supervisor.jobs_of(AssociationId::NIL);
         jobs.retain(|job| job.key.id == self.target.id);

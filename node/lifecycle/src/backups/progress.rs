@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use filegrid_base::clock;
-use filegrid_common::registry::{Registry, RegistryPosition};
+use filegrid_common::registry::{AssociationState, Registry, RegistryPosition};
 use filegrid_store::{Interest, RowWatch};
 use tokio::sync::watch;
 
@@ -14,7 +14,7 @@ use super::Backup;
 
 /// Work of a job that succeeds or fails by itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Part {
+pub(super) enum Part {
     /// Rounds of the registry.
     Registry,
     /// Rounds of an association, or of the operators' history.
@@ -44,6 +44,8 @@ pub(crate) struct Progress {
     pub(super) parts: BTreeMap<Part, PartProgress>,
     /// Registry of the last round that has begun; `None` makes a round due.
     pub(super) registry: Option<RegistryPosition>,
+    /// State of the association in the last round of its rows that has begun.
+    pub(super) accounts: Option<Arc<AssociationState>>,
     /// Registry of the last backup of the member, if any other one makes a backup due.
     pub(super) member_registry: Option<RegistryPosition>,
     /// Ends the pause before the next round.
@@ -61,8 +63,17 @@ impl Progress {
                     Part::Member => self
                         .member_registry
                         .is_none_or(|saved| saved == registry.position()),
-                    Part::Rows | Part::Contents => true,
+                    Part::Rows => self.has_accounts_of(registry),
+                    Part::Contents => true,
                 }
+        })
+    }
+
+    /// Returns true unless the association has changed in the registry since its last round.
+    pub(super) fn has_accounts_of(&self, registry: &Registry) -> bool {
+        self.accounts.as_ref().is_none_or(|saved| {
+            let present = registry.shared_state(saved.association().key);
+            present.is_none_or(|present| Arc::ptr_eq(present, saved))
         })
     }
 

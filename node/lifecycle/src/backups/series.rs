@@ -5,7 +5,6 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use filegrid_base::{clock, uring};
-use filegrid_store::StoreError;
 use filegrid_targets::OpenTarget;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::ObjectStoreExt as _;
@@ -33,7 +32,7 @@ const STEP_BYTES: usize = 1 << 20;
 const DELETES_MAX_COUNT: usize = 16;
 
 /// Edits of a round, in pages. Reading them blocks.
-pub(super) type Edits = Box<dyn Iterator<Item = Result<Vec<Edit>, StoreError>> + Send>;
+pub(super) type Edits = Box<dyn Iterator<Item = Result<Vec<Edit>, Failure>> + Send>;
 
 /// Rows of a stream.
 pub(super) trait RowSource {

@@ -6,19 +6,19 @@ use std::time::Duration;
 
 use filegrid_base::uring;
 use filegrid_store::saved_rows::{KeyRange, entry_ranges, is_saved, state_ranges, take_rows, with_prefix};
-use filegrid_store::{Consumer, Interest, RowWatch, StoreError, WatchedRows};
+use filegrid_store::{Consumer, Interest, RowWatch, WatchedRows};
 use filegrid_tree::{AssociationId, RowKind, View};
+use futures::StreamExt as _;
 
 use super::progress::Part;
 use super::round::{Edit, Header, Stream};
 use super::series::{Edits, RowSource};
-use super::{Backup, Failure};
-use crate::context::LifecycleContext;
+use super::{Backup, Failure, access_rows};
 use crate::history::DataHistory;
 use crate::mirrors::is_object_row;
 
 pub(super) struct TreeRows<'a> {
-    context: &'a LifecycleContext,
+    backup: &'a Backup<'a>,
     association: AssociationId,
     watch: Arc<RowWatch>,
 }
@@ -38,9 +38,9 @@ fn interest(key: &[u8]) -> Interest {
 }
 
 impl<'a> TreeRows<'a> {
-    pub(super) fn new(backup: &Backup<'a>) -> Self {
+    pub(super) fn new(backup: &'a Backup<'a>) -> Self {
         Self {
-            context: backup.context,
+            backup,
             association: backup.job.key.association,
             watch: backup.watch(Part::Rows, interest),
         }
@@ -53,33 +53,46 @@ impl RowSource for TreeRows<'_> {
 
     fn stream(&self) -> Stream {
         if self.association.is_nil() {
-            Stream::Operators(self.context.node)
+            Stream::Operators(self.backup.context.node)
         } else {
             Stream::Association(self.association)
         }
     }
 
     async fn wait_for_change(&self) {
-        self.watch.wait_until_due().await;
+        let Backup { job, context, .. } = self.backup;
+        let mut changes = context.registrar.registry().subscribe();
+        while job.status().has_accounts_of(&context.registrar.current()) {
+            tokio::select! {
+                biased;
+                () = self.watch.wait_until_due() => return,
+                Some(_) = changes.next() => {}
+            }
+        }
     }
 
     async fn take(&mut self, is_full: bool, header: &mut Header) -> Result<Edits, Failure> {
-        let (context, association) = (self.context, self.association);
+        let (context, association) = (self.backup.context, self.association);
+        // Before the snapshot, so that a change in between leaves an outdated copy and never a false agreement.
+        let accounts = context.registrar.current().shared_state(association).cloned();
         let WatchedRows {
             view,
             sequence,
             changed,
         } = context.client.take_changes(association, &self.watch).await?;
-        let registry = context.registrar.current();
-        header.created_at = registry
-            .association_state(association)
-            .and_then(|state| state.association().created_at);
+        header.created_at = accounts.as_ref().and_then(|state| state.association().created_at);
+        let saved = std::mem::replace(&mut self.backup.job.status().accounts, accounts.clone());
+        let saved = saved.filter(|_| !is_full);
+        let copies = accounts
+            .filter(|new| !saved.as_ref().is_some_and(|saved| Arc::ptr_eq(saved, new)))
+            .into_iter()
+            .map(move |new| access_rows::edits(saved.as_deref(), &new));
         header.history = DataHistory::of(view.as_ref(), association, context.logs)?;
         header.sequence = sequence;
         if is_full {
             let all = move || {
                 let ranges = state_ranges(association).chain(entry_ranges(view.as_ref(), association)?);
-                Ok(read(view, ranges, iter::empty()))
+                Ok(Box::new(copies.chain(read(view, ranges, iter::empty()))) as Edits)
             };
             return uring::spawn_blocking(all).await?;
         }
@@ -89,7 +102,7 @@ impl RowSource for TreeRows<'_> {
             changed.prefixes.into_iter().map(with_prefix),
             changed.keys.into_iter(),
         );
-        Ok(Box::new(iter::once(Ok(cleared)).chain(rows)))
+        Ok(Box::new(copies.chain([Ok(cleared)]).chain(rows)))
     }
 }
 
@@ -98,9 +111,9 @@ fn read(
     view: Box<dyn View + Send>,
     ranges: impl Iterator<Item = KeyRange> + Send + 'static,
     mut keys: impl Iterator<Item = Vec<u8>> + Send + 'static,
-) -> Edits {
+) -> impl Iterator<Item = Result<Vec<Edit>, Failure>> {
     let mut ranges = ranges.peekable();
-    let mut next = move || -> Result<_, StoreError> {
+    let mut next = move || -> Result<_, Failure> {
         if let Some(range) = ranges.peek_mut() {
             let rows = take_rows(view.as_ref(), range)?;
             ranges.next_if(|(from, to)| from == to);
@@ -119,5 +132,5 @@ fn read(
             None => Edit::Delete(key),
         }]))
     };
-    Box::new(iter::from_fn(move || next().transpose()))
+    iter::from_fn(move || next().transpose())
 }

@@ -2,10 +2,10 @@
 //!
 //! A restore combines the last rounds with the newer objects of the mirrors. That must not expose or double a file:
 //!
-//! - **After a change of the association's accounts, the next events wait for the registry.** The file may be in a
-//!   folder that was closed for it.
-//! - **A moved directory waits for the rows.** Its objects would return as new files, which lack the protection of a
-//!   restricted directory and the memory of flows, and the old paths would look like a mass delete.
+//! - **After a change of the association's accounts, the next events wait.** The file may be in a folder that was
+//!   closed for it.
+//! - **A moved directory waits.** Its objects would return as new files, which lack the protection of a restricted
+//!   directory and the memory of flows, and the old paths would look like a mass delete.
 //!
 //! One round clears all events that exist when the wait begins, so a stream of such changes cannot stop the mirror.
 
@@ -17,23 +17,16 @@ use filegrid_common::registry::AssociationState;
 use filegrid_tree::AssociationId;
 
 use super::settings::MirroredFiles;
-use crate::backups::Part;
 use crate::context::LifecycleContext;
 
 /// Rounds that a mirror has waited for.
 pub(super) struct RoundGate {
-    /// State of the association when the last wait for the registry began.
+    /// State of the association when the last wait began.
     accounts: Weak<AssociationState>,
-    /// Last events that need no further round of the registry, and of the rows.
-    registry_until: u64,
-    rows_until: u64,
-    wait: Option<Wait>,
-}
-
-struct Wait {
-    part: Part,
-    since: Instant,
-    last_event: u64,
+    /// Last event that needs no further round.
+    cleared_until: u64,
+    /// Beginning of the wait, and the last event at that moment.
+    wait: Option<(Instant, u64)>,
 }
 
 fn accounts_of(context: &LifecycleContext, association: AssociationId) -> Weak<AssociationState> {
@@ -48,8 +41,7 @@ impl RoundGate {
     pub(super) fn new(context: &LifecycleContext, association: AssociationId) -> Self {
         Self {
             accounts: accounts_of(context, association),
-            registry_until: 0,
-            rows_until: 0,
+            cleared_until: 0,
             wait: None,
         }
     }
@@ -67,39 +59,17 @@ impl RoundGate {
         (sequence, last_event): (u64, u64),
         moves_directory: bool,
     ) -> bool {
-        loop {
-            if let Some(wait) = &self.wait {
-                if !context.rounds.flush_for(files, wait.part, wait.since) {
-                    return false;
-                }
-                // A round of the rows follows that of the registry.
-                self.registry_until = wait.last_event;
-                if wait.part == Part::Rows {
-                    self.rows_until = wait.last_event;
-                }
-                self.wait = None;
+        if self.wait.is_none() && sequence > self.cleared_until {
+            let known = std::mem::replace(&mut self.accounts, accounts_of(context, files.association));
+            if moves_directory || !known.ptr_eq(&self.accounts) {
+                self.wait = Some((clock::monotonic(), last_event));
             }
-            let part = if moves_directory && sequence > self.rows_until {
-                Part::Rows
-            } else if sequence > self.registry_until && self.notices_change(context, files.association) {
-                Part::Registry
-            } else {
-                if sequence > self.registry_until {
-                    self.registry_until = last_event;
-                }
-                return true;
-            };
-            self.wait = Some(Wait {
-                part,
-                since: clock::monotonic(),
-                last_event,
-            });
         }
-    }
-
-    /// Returns true if the association has changed in the registry since the last call.
-    fn notices_change(&mut self, context: &LifecycleContext, association: AssociationId) -> bool {
-        let known = std::mem::replace(&mut self.accounts, accounts_of(context, association));
-        !known.ptr_eq(&self.accounts)
+        if let Some((since, until)) = self.wait
+            && context.rounds.flush_for(files, since)
+        {
+            (self.wait, self.cleared_until) = (None, until);
+        }
+        self.wait.is_none()
     }
 }

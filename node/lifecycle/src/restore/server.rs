@@ -12,7 +12,7 @@ use filegrid_meta::cluster_state::Producer;
 use filegrid_store::Consumer;
 use filegrid_store::kv::{FjallStore, KvStore as _};
 use filegrid_store::saved_rows::state_ranges;
-use filegrid_tree::{AssociationId, keys};
+use filegrid_tree::{AssociationId, View, keys};
 
 use super::listings::Listings;
 use super::locator::Locator;
@@ -21,6 +21,7 @@ use super::source::follow_source;
 use super::tree::{NewRows, TreeBuilder};
 use super::{RestoredAssociation, RestoredData};
 use crate::backups::Failure;
+use crate::backups::access_rows::differing_rows;
 use crate::backups::cluster_backup::Manifest;
 use crate::backups::round::{Header, Stream};
 use crate::history::DataHistory;
@@ -28,6 +29,8 @@ use crate::recovery::{LostTree, row_of, unsearched_since};
 
 /// Time after its creation in which an association gets its first round.
 const FIRST_ROUND_MS: i64 = 60_000;
+/// Reason for which a resource is disabled.
+const DIFFERS: &str = "it had changed just before a restore, and may not fit the restored files";
 
 struct ServerBuilder<'a, 'o> {
     reader: &'a mut RoundReader<'o>,
@@ -110,6 +113,9 @@ pub(super) async fn build(
             .iter()
             .map(|(id, error)| format!("Cannot read the target {id}: {error}")),
     );
+    for report in associations.iter_mut().filter(|report| report.taken_ms.is_some()) {
+        report.disabled = disable_differing(&mut registry, saved.snapshot().as_ref(), report.key)?;
+    }
     drop(saved);
     std::fs::remove_dir_all(&scratch)?;
     let logs = header.logs;
@@ -131,6 +137,34 @@ pub(super) async fn build(
             files,
         },
     ))
+}
+
+/// Disables the accounts, links and rules that are not those of the saved files, and returns their names.
+fn disable_differing(
+    registry: &mut Registry,
+    saved: &dyn View,
+    association: AssociationId,
+) -> Result<Vec<String>, Failure> {
+    let (state, mut names) = (registry.association_state(association), Vec::new());
+    for mut row in state.map_or(Ok(Vec::new()), |state| differing_rows(saved, state))? {
+        let (name, enabled) = match &mut row {
+            Row::User(user) => (format!("API user {}", user.access_key), &mut user.enabled),
+            Row::Account(account) => (format!("account {:?}", account.username), &mut account.enabled),
+            Row::Resource(resource) if resource.enabled => {
+                DIFFERS.clone_into(&mut resource.disabled_reason);
+                (
+                    format!("{} {}", resource.kind.name(), resource.id),
+                    &mut resource.enabled,
+                )
+            }
+            _ => continue,
+        };
+        if std::mem::take(enabled) {
+            names.push(name);
+            registry.put(RowChange::Put(row));
+        }
+    }
+    Ok(names)
 }
 
 fn write_tree_and_member(
