@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BinaryHeap};
 use std::fmt;
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 use std::str::FromStr;
 
 use filegrid_base::history::Record;
@@ -289,7 +289,7 @@ impl HistorySearch {
         let (stream, before) = (unread.stream, unread.before);
         let (extent, mut chunks, mut reached) = (stream.extent(view)?, Vec::new(), None);
         if before > extent.unpacked {
-            let mut first = before.saturating_sub(SEARCH_STEP_COUNT).max(extent.unpacked);
+            let first = before.saturating_sub(SEARCH_STEP_COUNT).max(extent.unpacked);
             Chunk::read_from(view, (stream, &extent), first, |chunk| {
                 let continues = chunk.span.last + 1 < before;
                 chunks.push(chunk);
@@ -299,13 +299,10 @@ impl HistorySearch {
                 .first()
                 .map(|chunk| chunk.span)
                 .filter(|span| span.first < before);
-            // Earlier versions have stored no events before the first consumer.
-            if let Some(span) = reached {
-                first = first.min(span.first);
-            } else if Span::in_tail(view, stream, extent.unpacked)?.is_none_or(|span| span.first >= before) {
-                first = extent.unpacked;
-            }
-            unread.before = first;
+            unread.before = match reached {
+                Some(span) => first.min(span.first),
+                None => start_of_gap(view, stream, extent.unpacked..first)?,
+            };
         } else {
             let (mut count, mut wanted) = (0, None);
             Summary::read_back(view, (stream, &extent), before - 1, |summary| {
@@ -330,6 +327,21 @@ impl HistorySearch {
         }
         Ok(chunks)
     }
+}
+
+/// Returns the number after the last event in a range of the tail, or the start of that range.
+///
+/// A loss skips billions of numbers, and earlier versions have stored no events before the first consumer.
+fn start_of_gap(view: &dyn View, stream: StreamId, range: Range<u64>) -> Result<u64, StoreError> {
+    let (mut low, mut high) = (range.start, range.end);
+    while low < high {
+        let middle = low.midpoint(high);
+        match Span::in_tail(view, stream, middle)? {
+            Some(span) if span.first < range.end => low = span.last + 1,
+            _ => high = middle,
+        }
+    }
+    Ok(low.min(range.end))
 }
 
 /// Returns the span of the chunk with a number, or of a neighbour if that event is lost.
