@@ -98,6 +98,13 @@ fn a_rehearsal_writes_nothing_and_leaves_the_installation_working() {
     site.kit.check(0);
     let passive = site.kit.start(site.kit.restore(&[]), &["--passive"]);
     assert_present(&passive, &FILES);
+    assert_eq!(items(&passive, "/history?types=flow.succeeded").len(), 1);
+    let flow = items(&passive, "/flows").remove(0)["id"].take();
+    let jobs = format!("/flows/{}/jobs", flow.as_str().unwrap());
+    assert_eq!(
+        passive.ask(&passive.token, "GET", &jobs, &Value::Null).status,
+        409
+    );
     change_files(&passive);
     pause(3);
     assert_eq!(site.writes(), before);

@@ -234,12 +234,20 @@ impl Api {
             .enter(&self.gate, Grant::Login(Rc::clone(&principal)), protocol)
             .await?;
         files.require_any(rules.scopes)?;
-        if self.settings.is_passive && rules.is_job && exchange.head().method() != "GET" {
+        if rules.is_job && exchange.head().method() != "GET" {
+            self.check_runs_jobs()?;
+        }
+        handler.handle(self, exchange, principal).await
+    }
+
+    /// Refuses a request that needs a running job, which would never reply on a passive node.
+    fn check_runs_jobs(&self) -> Result<(), Error> {
+        if self.settings.is_passive {
             let detail =
                 "this node was started with --passive, and runs no flows, webhooks, mirrors or other jobs";
             return Err(Error::Conflict(detail.to_owned()));
         }
-        handler.handle(self, exchange, principal).await
+        Ok(())
     }
 
     /// Sends an error as the response, if none has begun.

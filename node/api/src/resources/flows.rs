@@ -180,6 +180,7 @@ async fn run(api: &Api, exchange: &mut Exchange, principal: Rc<Principal>) -> Re
 
 async fn list_jobs(api: &Api, exchange: &mut Exchange, principal: Rc<Principal>) -> Result<(), Error> {
     let flow = usable_flow(api, exchange, &principal)?;
+    api.check_runs_jobs()?;
     let parse = |name: String| serde_json::from_value::<FlowJobState>(name.into());
     let state = urlencoded::parameter(exchange.head(), "state")
         .ok()
