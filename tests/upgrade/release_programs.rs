@@ -19,9 +19,9 @@ pub(crate) fn below_own_level() -> PathBuf {
     build(&last_before(Level::OWN), "FILEGRID_LAST_LEVEL")
 }
 
-/// Replaces the program of a command by the last release.
+/// Replaces the program of a command by the last release below this protocol level.
 pub(crate) fn use_release(command: &mut Command) {
-    let mut release = Command::new(last().join("filegrid"));
+    let mut release = Command::new(below_own_level().join("filegrid"));
     let variables = command.get_envs().filter_map(|(key, value)| Some((key, value?)));
     release.args(command.get_args()).envs(variables);
     release.stdout(Stdio::piped()).stderr(Stdio::null());

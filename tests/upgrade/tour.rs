@@ -29,17 +29,21 @@
 //! | `form FILENAME DIRECTORY` | sends the body as a file of a form |
 //!
 //! `${NAME}` is a variable, `${node.http}` a port, `${content SEED FROM TO}` a range of generated text, and
-//! `${paths COUNT}` a list of paths.
+//! `${paths COUNT}` a list of paths. `${store}` is the URL of an S3 server, whose objects are among the tour's files.
+//! Its port changes, so nodes use it as their proxy.
 
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::fs::File;
+use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use filegrid_harness::form;
 use filegrid_harness::receiver::Receiver;
+use filegrid_test_s3::Store;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
@@ -104,18 +108,24 @@ pub(crate) struct Tour {
     pub(crate) variables: BTreeMap<String, String>,
     processes: BTreeMap<String, Process>,
     receiver: Receiver,
+    store: SocketAddr,
 }
 
 impl Tour {
     /// Begins a tour with the programs of a directory, which run in `home`.
     pub(crate) fn new(programs: &Path, home: &Path, variables: BTreeMap<String, String>) -> Self {
         std::fs::create_dir(home.join("output")).unwrap();
+        let objects = Arc::new(Store::open(&home.join("objects")).unwrap());
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let store = listener.local_addr().unwrap();
+        std::thread::spawn(move || filegrid_test_s3::serve(&listener, None, &objects));
         Self {
             programs: programs.to_owned(),
             home: home.to_owned(),
             variables,
             processes: BTreeMap::new(),
             receiver: Receiver::start(),
+            store,
         }
     }
 
@@ -176,6 +186,7 @@ impl Tour {
             )
             .to_string(),
             ["receiver"] => self.receiver.url(),
+            ["store"] => format!("http://{}", self.store),
             ["publicKey"] => protocols::ssh_key().public_key().to_openssh()?,
             [listener] if listener.contains('.') => self.port(listener)?.to_string(),
             _ => self.variable(name)?.to_owned(),

@@ -38,6 +38,9 @@ impl Request {
         let (Some(method), Some(target)) = (words.next(), words.next()) else {
             return Ok(None);
         };
+        // A proxy receives the whole URL.
+        let after_host = target.strip_prefix("http://").and_then(|url| url.split_once('/'));
+        let target = after_host.map_or(target, |(_, rest)| rest);
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let (_bucket, key) = path.trim_start_matches('/').split_once('/').unwrap_or_default();
         let mut request = Self {
