@@ -1,4 +1,4 @@
-//! A restore shows no file to an account for which it was closed, whatever has changed in the last seconds.
+//! A restore shows no closed file to an account, whatever has changed in the last seconds.
 
 use std::sync::Arc;
 

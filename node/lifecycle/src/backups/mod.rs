@@ -39,7 +39,7 @@ use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::stop_signal::StopSignal;
 use filegrid_common::backoff::Backoff;
-use filegrid_common::registry::{NO_NODE, Registry, Resource};
+use filegrid_common::registry::{AssociationState, NO_NODE, Registry, Resource};
 use filegrid_jobs::{Job, JobHealth, JobKey, JobKind, Limit, Supervisor, Turn, Turns};
 use filegrid_targets::{OpenTarget, TargetError};
 use filegrid_tree::AssociationId;
@@ -106,16 +106,32 @@ impl SavedRounds {
     }
 
     /// Works like [`SavedRounds::flush`] for a mirror, which must not stand still while rounds fail.
-    ///
-    /// Only its own target and the protecting ones count, so no tenant's slow bucket delays the mirrors of others.
     pub(crate) fn flush_for(&self, mirror: &MirroredFiles, moment: Instant) -> bool {
-        let Some(supervisor) = self.0.get().and_then(Weak::upgrade) else {
-            return true;
+        let is_flushed = |supervisor: Arc<Supervisor<BackupKind>>| {
+            let jobs = jobs_for(&supervisor, mirror);
+            supervisor.kind.flush(&jobs, &[Part::Rows], moment, 0)
         };
-        let mut jobs = supervisor.jobs_of(mirror.association);
-        jobs.retain(|job| job.key.id == mirror.target || job.status().protects);
-        moment + ROUND_TIMEOUT <= clock::monotonic() || supervisor.kind.flush(&jobs, &[Part::Rows], moment, 0)
+        moment + ROUND_TIMEOUT <= clock::monotonic()
+            || self.0.get().and_then(Weak::upgrade).is_none_or(is_flushed)
     }
+
+    /// Returns true if the rounds for a mirror have this state of its association.
+    pub(crate) fn has_accounts(&self, mirror: &MirroredFiles, state: &Weak<AssociationState>) -> bool {
+        let is_saved = |job: &Arc<Job<BackupKind>>| {
+            job.status().saved_accounts.as_ref().map(Arc::as_ptr) == Some(state.as_ptr())
+        };
+        let supervisor = self.0.get().and_then(Weak::upgrade);
+        supervisor.is_none_or(|supervisor| jobs_for(&supervisor, mirror).iter().all(is_saved))
+    }
+}
+
+/// Returns the jobs for which a mirror waits.
+///
+/// Only its own target and the protecting ones count, so no tenant's slow bucket delays the mirrors of others.
+fn jobs_for(supervisor: &Supervisor<BackupKind>, mirror: &MirroredFiles) -> Vec<Arc<Job<BackupKind>>> {
+    let mut jobs = supervisor.jobs_of(mirror.association);
+    jobs.retain(|job| job.key.id == mirror.target || job.status().protects);
+    jobs
 }
 
 impl Backups {

@@ -46,6 +46,8 @@ pub(crate) struct Progress {
     pub(super) registry: Option<RegistryPosition>,
     /// State of the association in the last round of its rows that has begun.
     pub(super) accounts: Option<Arc<AssociationState>>,
+    /// The same for the last round that is written.
+    pub(super) saved_accounts: Option<Arc<AssociationState>>,
     /// Registry of the last backup of the member, if any other one makes a backup due.
     pub(super) member_registry: Option<RegistryPosition>,
     /// Ends the pause before the next round.
@@ -128,6 +130,10 @@ impl Backup<'_> {
     }
 
     pub(super) fn note_saved(&self, part: Part, until: Instant) {
+        if part == Part::Rows {
+            let status = &mut *self.job.status();
+            status.saved_accounts.clone_from(&status.accounts);
+        }
         self.update(part, |progress| {
             (progress.saved, progress.waiting_since, progress.error) =
                 (Some((until, clock::now_ms())), None, None);

@@ -61,7 +61,8 @@ impl RoundGate {
     ) -> bool {
         if self.wait.is_none() && sequence > self.cleared_until {
             let known = std::mem::replace(&mut self.accounts, accounts_of(context, files.association));
-            if moves_directory || !known.ptr_eq(&self.accounts) {
+            let is_saved = known.ptr_eq(&self.accounts) || context.rounds.has_accounts(files, &self.accounts);
+            if moves_directory || !is_saved {
                 self.wait = Some((clock::monotonic(), last_event));
             }
         }

@@ -139,7 +139,7 @@ pub(super) async fn build(
     ))
 }
 
-/// Disables the accounts, links and rules that are not those of the saved files, and returns their names.
+/// Disables the accounts, links and rules that differ from their copies, and returns their names.
 fn disable_differing(
     registry: &mut Registry,
     saved: &dyn View,
