@@ -92,6 +92,9 @@ impl MissingContents {
     }
 }
 
+/// Key of a row, and its new value.
+type RowEdit = (Vec<u8>, Option<Vec<u8>>);
+
 /// Recovery of one association.
 pub(super) struct TreeRecovery<'a> {
     pub(super) context: &'a LifecycleContext,
@@ -104,7 +107,7 @@ pub(super) struct TreeRecovery<'a> {
     /// Files that were found at a later path than their upload, by their versions.
     pub(super) moved: RefCell<BTreeMap<u64, Vec<RecoveredFile>>>,
     /// Unwritten rows that tell bucket mirrors of their outdated objects.
-    pub(super) outdated: RefCell<Vec<(Vec<u8>, Option<Vec<u8>>)>>,
+    pub(super) outdated: RefCell<Vec<RowEdit>>,
     pub(super) summary: Summary,
 }
 
