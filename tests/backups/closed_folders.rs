@@ -122,9 +122,10 @@ fn a_folder_that_a_bucket_mirror_has_renamed_stays_closed() {
 fn a_folder_that_a_round_has_renamed_stays_closed() {
     let office = Office::start(None);
     let association = office.node.association().to_owned();
-    let count = office.bucket.rounds(&association).len();
     // The next round is then due before the registry is saved.
     pause(10);
+    wait_until_saved(&office.node);
+    let count = office.bucket.rounds(&association).len();
     office.close(&["project/hr", "plan/hr"]);
     rename(&office.node, "/team/project", "/team/plan");
     let Office {
