@@ -45,10 +45,12 @@ pub fn check_tables(name: &str, generate: impl Fn(&str, &[&str], &str) -> String
     let old = page(name);
     let (mut new, mut rest) = (String::new(), old.as_str());
     while let Some((before, tail)) = rest.split_once("<!-- ") {
-        let (marker, tail) = tail.split_once(" -->\n").expect("a marker must end its line");
+        let (marker, tail) = tail.split_once(" -->\n").unwrap();
         let words: Vec<_> = marker.split_whitespace().collect();
         let end = format!("<!-- /{} -->", words[0]);
-        let (table, tail) = tail.split_once(&end).expect(&end);
+        let (table, tail) = tail
+            .split_once(&end)
+            .unwrap_or_else(|| panic!("{name} lacks {end}"));
         new.extend([
             before,
             "<!-- ",

@@ -67,7 +67,6 @@ impl Backup<'_> {
         let mut is_refused = false;
         loop {
             let begun = Instant::now();
-            hurry.mark_unchanged();
             // The failed request may still arrive, so its series takes no further round.
             let mut series = match self.write_round(&mut source, open.take(), &mut is_refused).await {
                 Ok(series) => series,
@@ -78,6 +77,8 @@ impl Backup<'_> {
                 }
             };
             backoff.reset();
+            // Whoever needs more than this round asks again. Otherwise the next change would get a round of its own.
+            hurry.mark_unchanged();
             if self.wait_for_change(&source, &mut series).await {
                 self.note_waiting(S::PART);
                 tokio::select! {
