@@ -184,7 +184,7 @@ impl Mirror {
             last_event_at_start: context.events.last(association)?,
             missing: load_missing(&context, key)?,
             bucket: BucketState::new(&context, key),
-            gate: RoundGate::new(&context, association),
+            gate: RoundGate::default(),
             late_contacts: 0,
             rows: RowBuffer::new(&context.events, key.association),
             context,

@@ -14,14 +14,14 @@ use std::time::Instant;
 
 use filegrid_base::clock;
 use filegrid_common::registry::AssociationState;
-use filegrid_tree::AssociationId;
 
 use super::settings::MirroredFiles;
 use crate::context::LifecycleContext;
 
 /// Rounds that a mirror has waited for.
+#[derive(Default)]
 pub(super) struct RoundGate {
-    /// State of the association when the last wait began.
+    /// State of the association at the last event. Each state causes at most one wait.
     accounts: Weak<AssociationState>,
     /// Last event that needs no further round.
     cleared_until: u64,
@@ -29,23 +29,7 @@ pub(super) struct RoundGate {
     wait: Option<(Instant, u64)>,
 }
 
-fn accounts_of(context: &LifecycleContext, association: AssociationId) -> Weak<AssociationState> {
-    let registry = context.registrar.current();
-    registry
-        .shared_state(association)
-        .map(Arc::downgrade)
-        .unwrap_or_default()
-}
-
 impl RoundGate {
-    pub(super) fn new(context: &LifecycleContext, association: AssociationId) -> Self {
-        Self {
-            accounts: accounts_of(context, association),
-            cleared_until: 0,
-            wait: None,
-        }
-    }
-
     pub(super) fn is_waiting(&self) -> bool {
         self.wait.is_some()
     }
@@ -60,7 +44,9 @@ impl RoundGate {
         moves_directory: bool,
     ) -> bool {
         if self.wait.is_none() && sequence > self.cleared_until {
-            let known = std::mem::replace(&mut self.accounts, accounts_of(context, files.association));
+            let registry = context.registrar.current();
+            let present = registry.shared_state(files.association).map(Arc::downgrade);
+            let known = std::mem::replace(&mut self.accounts, present.unwrap_or_default());
             let is_saved = known.ptr_eq(&self.accounts) || context.rounds.has_accounts(files, &self.accounts);
             if moves_directory || !is_saved {
                 self.wait = Some((clock::monotonic(), last_event));
