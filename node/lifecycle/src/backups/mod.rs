@@ -11,7 +11,7 @@
 //! | `contents`, `content_search`, `stored_contents` | contents of files at a protecting target |
 //! | `cluster_backup` | hourly backups of an embedded member, which any kind of target takes |
 //! | `backup_upload`, `sealed_file` | upload and encryption |
-//! | `progress`, `status` | what is saved, and what the operator sees |
+//! | `progress`, `saved_rounds`, `status` | what is saved; how other jobs wait for it; what the operator sees |
 
 pub(crate) mod access_rows;
 mod backup_upload;
@@ -22,6 +22,7 @@ mod destinations;
 mod progress;
 pub(crate) mod registry_rows;
 pub(crate) mod round;
+mod saved_rounds;
 pub(crate) mod sealed_file;
 pub(crate) mod series;
 mod server_keys;
@@ -32,14 +33,14 @@ mod tree_rows;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::pending;
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::stop_signal::StopSignal;
 use filegrid_common::backoff::Backoff;
-use filegrid_common::registry::{AssociationState, NO_NODE, Registry, Resource};
+use filegrid_common::registry::{NO_NODE, Registry, Resource};
 use filegrid_jobs::{Job, JobHealth, JobKey, JobKind, Limit, Supervisor, Turn, Turns};
 use filegrid_targets::{OpenTarget, TargetError};
 use filegrid_tree::AssociationId;
@@ -54,8 +55,9 @@ use self::registry_rows::RegistryRows;
 use self::tree_rows::TreeRows;
 use crate::context::LifecycleContext;
 use crate::holders::has_lost_tree;
-use crate::mirrors::{MirroredFiles, Mirrors};
+use crate::mirrors::Mirrors;
 
+pub(crate) use self::saved_rounds::SavedRounds;
 pub use self::server_keys::ServerKeys;
 pub use self::status::{BackupStatus, BackupTarget, Unprotected};
 
@@ -71,8 +73,6 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 const ROUND_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval at which such work checks if the round is written.
 pub(crate) const ROUND_POLL: Duration = Duration::from_millis(25);
-/// Time for which objects stay that only the last round needs, while further rounds fail.
-const OUTAGE_MAX_MS: i64 = 86_400_000;
 /// Rounds that are written at a time, in all and to one target. Each may hold a part of 8 MiB.
 const ROUNDS_LIMIT: Limit = Limit::Fixed {
     all: 48,
@@ -90,49 +90,6 @@ pub(crate) type Failure = Box<dyn std::error::Error + Send + Sync>;
 /// Backups of this node. All shards share them.
 #[derive(Clone)]
 pub struct Backups(Arc<Supervisor<BackupKind>>);
-
-/// Lets other jobs ask for rounds. Empty until the backups exist.
-#[derive(Default)]
-pub(crate) struct SavedRounds(OnceLock<Weak<Supervisor<BackupKind>>>);
-
-impl SavedRounds {
-    /// Returns true unless rounds lack changes from before a moment. Hurries those.
-    pub(crate) fn flush(&self, association: AssociationId, moment: Instant) -> bool {
-        let supervisor = self.0.get().and_then(Weak::upgrade);
-        supervisor.is_none_or(|supervisor| {
-            let jobs = supervisor.jobs_of(association);
-            supervisor.kind.flush(&jobs, &[Part::Rows], moment, OUTAGE_MAX_MS)
-        })
-    }
-
-    /// Works like [`SavedRounds::flush`] for a mirror, which must not stand still while rounds fail.
-    pub(crate) fn flush_for(&self, mirror: &MirroredFiles, moment: Instant) -> bool {
-        let is_flushed = |supervisor: Arc<Supervisor<BackupKind>>| {
-            let jobs = jobs_for(&supervisor, mirror);
-            supervisor.kind.flush(&jobs, &[Part::Rows], moment, 0)
-        };
-        moment + ROUND_TIMEOUT <= clock::monotonic()
-            || self.0.get().and_then(Weak::upgrade).is_none_or(is_flushed)
-    }
-
-    /// Returns true if the rounds for a mirror have this state of its association.
-    pub(crate) fn has_accounts(&self, mirror: &MirroredFiles, state: &Weak<AssociationState>) -> bool {
-        let is_saved = |job: &Arc<Job<BackupKind>>| {
-            job.status().saved_accounts.as_ref().map(Arc::as_ptr) == Some(state.as_ptr())
-        };
-        let supervisor = self.0.get().and_then(Weak::upgrade);
-        supervisor.is_none_or(|supervisor| jobs_for(&supervisor, mirror).iter().all(is_saved))
-    }
-}
-
-/// Returns the jobs for which a mirror waits.
-///
-/// Only its own target and the protecting ones count, so no tenant's slow bucket delays the mirrors of others.
-fn jobs_for(supervisor: &Supervisor<BackupKind>, mirror: &MirroredFiles) -> Vec<Arc<Job<BackupKind>>> {
-    let mut jobs = supervisor.jobs_of(mirror.association);
-    jobs.retain(|job| job.key.id == mirror.target || job.status().protects);
-    jobs
-}
 
 impl Backups {
     pub(crate) fn new(context: &LifecycleContext, mirrors: &Mirrors, start_number: u32) -> Self {

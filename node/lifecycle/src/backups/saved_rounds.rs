@@ -1,0 +1,59 @@
+//! Lets other jobs wait until the backups have a change.
+
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Instant;
+
+use filegrid_base::clock;
+use filegrid_common::registry::AssociationState;
+use filegrid_jobs::{Job, Supervisor};
+use filegrid_tree::AssociationId;
+
+use super::progress::Part;
+use super::{BackupKind, ROUND_TIMEOUT};
+use crate::mirrors::MirroredFiles;
+
+/// Time for which objects stay that only the last round needs, while further rounds fail.
+const OUTAGE_MAX_MS: i64 = 86_400_000;
+
+/// Jobs of the backups. Empty until these exist.
+#[derive(Default)]
+pub(crate) struct SavedRounds(pub(super) OnceLock<Weak<Supervisor<BackupKind>>>);
+
+impl SavedRounds {
+    /// Returns true unless rounds lack changes from before a moment. Hurries those.
+    pub(crate) fn flush(&self, association: AssociationId, moment: Instant) -> bool {
+        let supervisor = self.0.get().and_then(Weak::upgrade);
+        supervisor.is_none_or(|supervisor| {
+            let jobs = supervisor.jobs_of(association);
+            supervisor.kind.flush(&jobs, &[Part::Rows], moment, OUTAGE_MAX_MS)
+        })
+    }
+
+    /// Works like [`SavedRounds::flush`] for a mirror, which must not stand still while rounds fail.
+    pub(crate) fn flush_for(&self, mirror: &MirroredFiles, moment: Instant) -> bool {
+        let is_flushed = |supervisor: Arc<Supervisor<BackupKind>>| {
+            let jobs = jobs_for(&supervisor, mirror);
+            supervisor.kind.flush(&jobs, &[Part::Rows], moment, 0)
+        };
+        moment + ROUND_TIMEOUT <= clock::monotonic()
+            || self.0.get().and_then(Weak::upgrade).is_none_or(is_flushed)
+    }
+
+    /// Returns true if the rounds for a mirror have this state of its association.
+    pub(crate) fn has_accounts(&self, mirror: &MirroredFiles, state: &Weak<AssociationState>) -> bool {
+        let is_saved = |job: &Arc<Job<BackupKind>>| {
+            job.status().saved_accounts.as_ref().map(Arc::as_ptr) == Some(state.as_ptr())
+        };
+        let supervisor = self.0.get().and_then(Weak::upgrade);
+        supervisor.is_none_or(|supervisor| jobs_for(&supervisor, mirror).iter().all(is_saved))
+    }
+}
+
+/// Returns the jobs for which a mirror waits.
+///
+/// Only its own target and the protecting ones count, so no tenant's slow bucket delays the mirrors of others.
+fn jobs_for(supervisor: &Supervisor<BackupKind>, mirror: &MirroredFiles) -> Vec<Arc<Job<BackupKind>>> {
+    let mut jobs = supervisor.jobs_of(mirror.association);
+    jobs.retain(|job| job.key.id == mirror.target || job.status().protects);
+    jobs
+}
