@@ -1,6 +1,7 @@
 //! A restore shows no closed file to an account, whatever has changed in the last seconds.
 
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 
 use filegrid_harness::ftp::{Ftp, PASSWORD};
 use filegrid_harness::{Server, poll};
@@ -27,6 +28,19 @@ fn closed(names: &[&str]) -> Value {
         .collect()
 }
 
+/// Returns the stream of a round: the key of an association, `NODE` for the registry, or `NODE-history`.
+fn stream_of(key: &str) -> Option<&str> {
+    key.strip_prefix(".filegrid/state/")?.split('/').next()
+}
+
+/// Delays a round of the registry. Returns true for a backup of the member, which has the registry too.
+fn save_registry_slowly(key: &str) -> bool {
+    if stream_of(key).is_some_and(|stream| !stream.contains('-')) {
+        pause(5);
+    }
+    key.starts_with(".filegrid/backups/")
+}
+
 impl Office {
     /// Starts a server with a mirror of this mode, or with protection alone. Its registry saves slowly.
     fn start(mode: Option<&str>) -> Self {
@@ -50,15 +64,7 @@ impl Office {
         } else {
             protect(&node, &bucket);
         }
-        bucket.refuse(|key, _| {
-            let stream = key
-                .strip_prefix(".filegrid/state/")
-                .and_then(|rest| rest.split('/').next());
-            if stream.is_some_and(|stream| !stream.contains('-')) {
-                pause(5);
-            }
-            key.starts_with(".filegrid/backups/")
-        });
+        bucket.refuse(|key, _| save_registry_slowly(key));
         Self { node, bucket }
     }
 
@@ -120,24 +126,31 @@ fn a_folder_that_a_bucket_mirror_has_renamed_stays_closed() {
 #[test]
 #[ignore = "slow"]
 fn a_folder_that_a_round_has_renamed_stays_closed() {
+    static ROUNDS: Mutex<()> = Mutex::new(());
+    static HAS_ROUND: AtomicBool = AtomicBool::new(false);
     let office = Office::start(None);
-    let association = office.node.association().to_owned();
+    let (association, held) = (office.node.association().to_owned(), ROUNDS.lock().unwrap());
+    // While the bucket holds one round, none can begin between the two changes.
+    office.bucket.refuse(|key, _| {
+        if stream_of(key).is_some_and(|stream| stream.matches('-').count() > 1) {
+            HAS_ROUND.store(true, Ordering::Relaxed);
+            drop(ROUNDS.lock());
+        }
+        save_registry_slowly(key)
+    });
+    put(&office.node, &["/causes a round"]);
+    poll(|| HAS_ROUND.load(Ordering::Relaxed));
     // The next round is then due before the registry is saved.
     pause(10);
-    wait_until_saved(&office.node);
     let count = office.bucket.rounds(&association).len();
     office.close(&["project/hr", "plan/hr"]);
     rename(&office.node, "/team/project", "/team/plan");
+    drop(held);
     let Office {
         node,
         bucket: _bucket,
-    } = office.lose_when(|bucket| bucket.rounds(&association).len() > count);
-    // The change of the account causes a round too, which may begin before the rename.
-    let path = match node.get(SECRET).status {
-        404 => "/plan/hr/salaries",
-        _ => "/project/hr/salaries",
-    };
-    assert_hidden(&node, path, SECRET);
+    } = office.lose_when(|bucket| bucket.rounds(&association).len() >= count + 2);
+    assert_hidden(&node, "/plan/hr/salaries", SECRET);
 }
 
 #[test]
