@@ -7,5 +7,6 @@ mod damage;
 mod fence;
 pub(crate) mod kit;
 mod last_seconds;
+mod newer_settings;
 mod protection;
 pub(crate) mod requests;

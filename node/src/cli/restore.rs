@@ -239,7 +239,9 @@ fn describe(association: &RestoredAssociation) -> Vec<String> {
         (count > 0).then(|| format!("  Such files of which the bin has an earlier version: {count}")),
     );
     lines.extend(association.disabled.iter().map(|name| {
-        format!("  Disabled the {name}, whose last change may not fit these files: check it, and enable it.")
+        format!(
+            "  Disabled the {name}, since the last settings may not fit these files: check it, and enable it."
+        )
     }));
     lines
 }

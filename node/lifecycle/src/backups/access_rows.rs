@@ -1,4 +1,4 @@
-//! Copies of the accounts, links and rules of an association in the rounds of its files.
+//! Copies of the accounts, links and jobs of an association in the rounds of its files.
 //!
 //! The registry has rounds of its own, so a restore may combine two moments. An account that was given an emptied
 //! directory would then read the deleted files. The copies tell the restore which objects fit the restored files.
@@ -7,33 +7,46 @@
 //!
 //! `0xfe`, AssociationKey, key of the row as JSON, with the row as JSON.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
 
-use filegrid_common::registry::{Account, AssociationState, ResourceKind, Row, decode};
+use filegrid_common::registry::{Account, AssociationState, Resource, ResourceKind, Row, decode};
+use filegrid_store::saved_rows::with_prefix;
 use filegrid_tree::{AssociationId, View};
 
 use super::Failure;
 use super::round::Edit;
+use crate::retention::{RetentionAction, RetentionSettings};
 
-fn key_of(association: AssociationId, row: &Row) -> Result<Vec<u8>, Failure> {
-    Ok([
-        &[0xfe][..],
-        association.as_bytes(),
-        &serde_json::to_vec(&row.key())?,
-    ]
-    .concat())
+fn prefix_of(association: AssociationId) -> Vec<u8> {
+    [&[0xfe][..], association.as_bytes()].concat()
 }
 
-/// Returns the objects that open or remove files by their paths. A restore disables all flows anyway.
+fn key_of(association: AssociationId, row: &Row) -> Result<Vec<u8>, Failure> {
+    Ok([prefix_of(association), serde_json::to_vec(&row.key())?].concat())
+}
+
+/// Returns true if a resource decides who receives files, or which ones are removed.
+fn has_copy(kind: ResourceKind) -> bool {
+    use ResourceKind::{Brand, Expectation, Flow, Key, Mirror, Provider, Retention, Share, Target};
+    match kind {
+        Mirror | Provider | Retention | Share | Target => true,
+        // A restore disables all flows anyway.
+        Brand | Expectation | Flow | Key => false,
+    }
+}
+
 fn rows_of(state: &AssociationState) -> impl Iterator<Item = Row> {
-    use ResourceKind::{Provider, Retention, Share};
     let users = state.users().map(|user| Row::User((**user).clone()));
     let accounts = state.accounts().map(|account| Row::Account((**account).clone()));
+    let webhooks = state
+        .webhooks()
+        .map(|webhook| Row::Webhook(Box::new((**webhook).clone())));
     let resources = state
         .resources()
-        .filter(|resource| matches!(resource.kind, Provider | Retention | Share))
+        .filter(|resource| has_copy(resource.kind))
         .map(|resource| Row::Resource(Box::new((**resource).clone())));
-    users.chain(accounts).chain(resources)
+    users.chain(accounts).chain(webhooks).chain(resources)
 }
 
 /// Returns a row without what its mere use changes.
@@ -63,17 +76,43 @@ pub(super) fn edits(old: Option<&AssociationState>, new: &AssociationState) -> R
     Ok(edits)
 }
 
-/// Returns the objects of a state that differ from their copies among saved rows.
-pub(crate) fn differing_rows(saved: &dyn View, state: &AssociationState) -> Result<Vec<Row>, Failure> {
-    let mut differing = Vec::new();
-    for row in rows_of(state) {
-        let mut copy = None;
-        saved.get(&key_of(state.association().key, &row)?, &mut |json| {
-            copy = Some(decode::row(json));
-        })?;
-        if copy.transpose()? != Some(settings_of(row.clone())) {
-            differing.push(row);
-        }
+/// Returns the objects of a state that may not fit the files among saved rows, and must be disabled.
+///
+/// Retention rules exempt files from each other. So a change of one concerns all rules, except those that keep files.
+pub(crate) fn unfit_rows(saved: &dyn View, state: &AssociationState) -> Result<Vec<Row>, Failure> {
+    let ((from, to), mut copies) = (with_prefix(prefix_of(state.association().key)), Vec::new());
+    saved.scan(&from, &to, &mut |_, json| {
+        copies.push(decode::row(json).map(|row| (row.key(), row)));
+        ControlFlow::Continue(())
+    })?;
+    let mut unpaired = copies.into_iter().collect::<Result<BTreeMap<_, _>, _>>()?;
+    let (changed, same): (Vec<_>, Vec<_>) =
+        rows_of(state).partition(|row| unpaired.remove(&row.key()) != Some(settings_of(row.clone())));
+    let ids: BTreeSet<_> = changed.iter().filter_map(resource_of).map(|one| one.id).collect();
+    let uses_changed =
+        |row: &Row| resource_of(row).is_some_and(|one| one.uses.iter().any(|id| ids.contains(id)));
+    let (mut unfit, same): (Vec<_>, Vec<_>) = same.into_iter().partition(uses_changed);
+    unfit.extend(changed);
+    let is_rule = |row: &Row| resource_of(row).is_some_and(|one| one.kind == ResourceKind::Retention);
+    if unfit.iter().chain(unpaired.values()).any(is_rule) {
+        unfit.extend(same.into_iter().filter(is_rule));
     }
-    Ok(differing)
+    unfit.retain(|row| !resource_of(row).is_some_and(preserves_files));
+    Ok(unfit)
+}
+
+fn resource_of(row: &Row) -> Option<&Resource> {
+    match row {
+        Row::Resource(resource) => Some(resource),
+        _ => None,
+    }
+}
+
+/// Returns true for a target, which may have the only content of a file, and for a rule that keeps files.
+fn preserves_files(resource: &Resource) -> bool {
+    match resource.kind {
+        ResourceKind::Retention => serde_json::from_str::<RetentionSettings>(&resource.settings)
+            .is_ok_and(|rule| rule.action == RetentionAction::Keep),
+        kind => kind == ResourceKind::Target,
+    }
 }

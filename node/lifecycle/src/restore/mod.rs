@@ -110,7 +110,7 @@ pub struct RestoredAssociation {
     pub earlier_versions: u64,
     /// Number of files in the bin without an object.
     pub lost_bin_files: u64,
-    /// Accounts, links and rules that the restore has disabled, because the files are of another moment.
+    /// Accounts, links and jobs that the restore has disabled, because the files are of another moment.
     pub disabled: Vec<String>,
 }
 

@@ -21,7 +21,7 @@ use super::source::follow_source;
 use super::tree::{NewRows, TreeBuilder};
 use super::{RestoredAssociation, RestoredData};
 use crate::backups::Failure;
-use crate::backups::access_rows::differing_rows;
+use crate::backups::access_rows::unfit_rows;
 use crate::backups::cluster_backup::Manifest;
 use crate::backups::round::{Header, Stream};
 use crate::history::DataHistory;
@@ -29,8 +29,8 @@ use crate::recovery::{LostTree, row_of, unsearched_since};
 
 /// Time after its creation in which an association gets its first round.
 const FIRST_ROUND_MS: i64 = 60_000;
-/// Reason for which a resource is disabled.
-const DIFFERS: &str = "it had changed just before a restore, and may not fit the restored files";
+/// Reason for which a resource or webhook is disabled.
+const UNFIT: &str = "settings had changed just before a restore, and may not fit the restored files";
 
 struct ServerBuilder<'a, 'o> {
     reader: &'a mut RoundReader<'o>,
@@ -114,7 +114,7 @@ pub(super) async fn build(
             .map(|(id, error)| format!("Cannot read the target {id}: {error}")),
     );
     for report in associations.iter_mut().filter(|report| report.taken_ms.is_some()) {
-        report.disabled = disable_differing(&mut registry, saved.snapshot().as_ref(), report.key)?;
+        report.disabled = disable_unfit(&mut registry, saved.snapshot().as_ref(), report.key)?;
     }
     drop(saved);
     std::fs::remove_dir_all(&scratch)?;
@@ -139,19 +139,23 @@ pub(super) async fn build(
     ))
 }
 
-/// Disables the accounts, links and rules that differ from their copies, and returns their names.
-fn disable_differing(
+/// Disables the accounts, links and jobs that may not fit the restored files, and returns their names.
+fn disable_unfit(
     registry: &mut Registry,
     saved: &dyn View,
     association: AssociationId,
 ) -> Result<Vec<String>, Failure> {
     let (state, mut names) = (registry.association_state(association), Vec::new());
-    for mut row in state.map_or(Ok(Vec::new()), |state| differing_rows(saved, state))? {
+    for mut row in state.map_or(Ok(Vec::new()), |state| unfit_rows(saved, state))? {
         let (name, enabled) = match &mut row {
             Row::User(user) => (format!("API user {}", user.access_key), &mut user.enabled),
             Row::Account(account) => (format!("account {:?}", account.username), &mut account.enabled),
+            Row::Webhook(webhook) if webhook.enabled => {
+                UNFIT.clone_into(&mut webhook.disabled_reason);
+                (format!("webhook {}", webhook.id), &mut webhook.enabled)
+            }
             Row::Resource(resource) if resource.enabled => {
-                DIFFERS.clone_into(&mut resource.disabled_reason);
+                UNFIT.clone_into(&mut resource.disabled_reason);
                 (
                     format!("{} {}", resource.kind.name(), resource.id),
                     &mut resource.enabled,

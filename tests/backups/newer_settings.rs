@@ -1,0 +1,114 @@
+//! Restores at which the settings are newer than the files.
+
+use std::sync::Arc;
+
+use filegrid_harness::{Server, poll};
+use serde_json::{Value, json};
+
+use super::bucket::Bucket;
+use super::kit::{RecoveryKit, SETTINGS};
+use super::requests::{assert_present, create, get, protect, put, send, wait_until_saved};
+
+fn protected_node() -> (Server, Arc<Bucket>) {
+    let settings = [SETTINGS[0], ("webhook_networks", "127.0.0.1")];
+    let (bucket, mut node) = (Bucket::start(), Server::start_with(&settings));
+    node.allow_log("backup");
+    put(&node, &["/videos/legal/a"]);
+    protect(&node, &bucket);
+    (node, bucket)
+}
+
+/// Creates an object, and returns its route.
+fn add(node: &Server, route: &str, fields: &Value) -> String {
+    format!("{route}/{}", create(node, route, fields))
+}
+
+/// Restores a server of whose last change the bucket has only the registry.
+fn restore_after(node: Server, bucket: &Arc<Bucket>, change: impl FnOnce(&Server)) -> Server {
+    wait_until_saved(&node);
+    // Only the rounds of the registry have no hyphen in their keys.
+    bucket.refuse(|key, _| key.contains('-'));
+    let count = bucket.store.keys(".filegrid/state/").len();
+    change(&node);
+    poll(|| bucket.store.keys(".filegrid/state/").len() > count);
+    let kit = RecoveryKit::new(&node, bucket);
+    drop(node);
+    let restored = kit.restore(&[]);
+    bucket.refuse(|_, _| false);
+    kit.start(restored, &[])
+}
+
+fn is_enabled(node: &Server, route: &str) -> bool {
+    get(node, route)["enabled"].as_bool().unwrap()
+}
+
+/// Creates a rule that deletes all videos except `legal`, and the rule for that exception.
+fn add_rules(node: &Server, exception: &Value) -> [String; 2] {
+    let deleting = json!({"path": "/videos", "action": "delete", "olderThanDays": 0});
+    [exception, &deleting].map(|rule| add(node, "/retention", rule))
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_changed_keep_rule_stays_and_the_rule_above_it_stops() {
+    let (node, bucket) = protected_node();
+    let [keeping, deleting] = add_rules(&node, &json!({"path": "/videos/legal", "action": "keep"}));
+    let node = restore_after(node, &bucket, |node| {
+        send(node, "PATCH", &keeping, &json!({"match": "*"}));
+    });
+    assert!(is_enabled(&node, &keeping) && !is_enabled(&node, &deleting));
+    assert_present(&node, &["/videos/legal/a"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_rule_above_a_deleted_rule_stops() {
+    let (node, bucket) = protected_node();
+    let longer = json!({"path": "/videos/legal", "action": "delete", "olderThanDays": 3650});
+    let [longer, deleting] = add_rules(&node, &longer);
+    let node = restore_after(node, &bucket, |node| {
+        send(node, "DELETE", &longer, &Value::Null);
+    });
+    assert!(!is_enabled(&node, &deleting));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_new_mirror_does_not_export_the_files_of_an_emptied_directory() {
+    let ((node, bucket), partner) = (protected_node(), Bucket::start());
+    let target = create(&node, "/targets", &partner.target());
+    let [_, deleting] = add_rules(&node, &json!({"path": "/videos/legal", "action": "keep"}));
+    let mut mirror = String::new();
+    let node = restore_after(node, &bucket, |node| {
+        node.call("/api/delete", json!({"Filelist": ["/videos/legal/a"]}));
+        let fields = json!({"path": "/videos", "mode": "copy", "target": target});
+        mirror = add(node, "/mirrors", &fields);
+    });
+    assert!(!is_enabled(&node, &mirror) && is_enabled(&node, &deleting));
+    assert_present(&node, &["/videos/legal/a"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_mirror_of_a_changed_target_stops() {
+    let ((node, bucket), partner) = (protected_node(), Bucket::start());
+    let id = create(&node, "/targets", &partner.target());
+    let mirror = add(&node, "/mirrors", &json!({"path": "/videos", "target": id}));
+    let target = format!("/targets/{id}");
+    let node = restore_after(node, &bucket, |node| {
+        send(node, "PATCH", &target, &json!({"name": "changed"}));
+    });
+    assert!(!is_enabled(&node, &mirror) && is_enabled(&node, &target));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_changed_webhook_stops() {
+    let (node, bucket) = protected_node();
+    let fields = json!({"url": bucket.target()["endpoint"], "paths": ["/other/*"]});
+    let [changed, same] = [(); 2].map(|()| add(&node, "/webhooks", &fields));
+    let node = restore_after(node, &bucket, |node| {
+        send(node, "PATCH", &changed, &json!({"paths": ["/further/*"]}));
+    });
+    assert!(!is_enabled(&node, &changed) && is_enabled(&node, &same));
+}
