@@ -156,6 +156,7 @@ fn ten_volumes_pass_into_a_bucket_through_a_failover() {
         ("target_networks", "127.0.0.1"),
         ("log_segment_mib", "8"),
         ("low_water_mib", "32"),
+        ("token_lifetime_s", "86400"),
     ];
     let mut cluster = Cluster::start(2, &settings);
     for node in &mut cluster.nodes {
