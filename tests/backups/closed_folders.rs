@@ -28,7 +28,7 @@ fn closed(names: &[&str]) -> Value {
         .collect()
 }
 
-/// Returns the stream of a round: the key of an association, `NODE` for the registry, or `NODE-history`.
+/// Returns the stream of a round: an AssociationKey, `NODE` for the registry, or `NODE-history`.
 fn stream_of(key: &str) -> Option<&str> {
     key.strip_prefix(".filegrid/state/")?.split('/').next()
 }

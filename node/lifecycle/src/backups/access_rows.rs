@@ -108,7 +108,7 @@ fn resource_of(row: &Row) -> Option<&Resource> {
     }
 }
 
-/// Returns true for a target, which may have the only content of a file, and for a rule that keeps files.
+/// Returns true for a rule that keeps files, and for a target, which may have their only content.
 fn preserves_files(resource: &Resource) -> bool {
     match resource.kind {
         ResourceKind::Retention => serde_json::from_str::<RetentionSettings>(&resource.settings)
