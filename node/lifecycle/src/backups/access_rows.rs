@@ -10,13 +10,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
-use filegrid_common::registry::{Account, AssociationState, Resource, ResourceKind, Row, decode};
+use filegrid_common::registry::{Account, AssociationState, Registry, Resource, ResourceKind, Row, decode};
+use filegrid_files::KeptPath;
 use filegrid_store::saved_rows::with_prefix;
 use filegrid_tree::{AssociationId, View};
 
 use super::Failure;
 use super::round::Edit;
-use crate::retention::{RetentionAction, RetentionSettings};
 
 fn prefix_of(association: AssociationId) -> Vec<u8> {
     [&[0xfe][..], association.as_bytes()].concat()
@@ -76,11 +76,18 @@ pub(super) fn edits(old: Option<&AssociationState>, new: &AssociationState) -> R
     Ok(edits)
 }
 
-/// Returns the objects of a state that may not fit the files among saved rows, and must be disabled.
+/// Returns the objects of an association that may not fit the files among saved rows, and must be disabled.
 ///
 /// Retention rules exempt files from each other. So a change of one concerns all rules, except those that keep files.
-pub(crate) fn unfit_rows(saved: &dyn View, state: &AssociationState) -> Result<Vec<Row>, Failure> {
-    let ((from, to), mut copies) = (with_prefix(prefix_of(state.association().key)), Vec::new());
+pub(crate) fn unfit_rows(
+    saved: &dyn View,
+    registry: &Registry,
+    association: AssociationId,
+) -> Result<Vec<Row>, Failure> {
+    let Some(state) = registry.association_state(association) else {
+        return Ok(Vec::new());
+    };
+    let ((from, to), mut copies) = (with_prefix(prefix_of(association)), Vec::new());
     saved.scan(&from, &to, &mut |_, json| {
         copies.push(decode::row(json).map(|row| (row.key(), row)));
         ControlFlow::Continue(())
@@ -97,6 +104,11 @@ pub(crate) fn unfit_rows(saved: &dyn View, state: &AssociationState) -> Result<V
     if unfit.iter().chain(unpaired.values()).any(is_rule) {
         unfit.extend(same.into_iter().filter(is_rule));
     }
+    let keeping: BTreeSet<_> = KeptPath::all(registry, association)
+        .map(|kept| kept.rule)
+        .collect();
+    // A target may have the only content of its files.
+    let preserves_files = |one: &Resource| one.kind == ResourceKind::Target || keeping.contains(&one.id);
     unfit.retain(|row| !resource_of(row).is_some_and(preserves_files));
     Ok(unfit)
 }
@@ -105,14 +117,5 @@ fn resource_of(row: &Row) -> Option<&Resource> {
     match row {
         Row::Resource(resource) => Some(resource),
         _ => None,
-    }
-}
-
-/// Returns true for a rule that keeps files, and for a target, which may have their only content.
-fn preserves_files(resource: &Resource) -> bool {
-    match resource.kind {
-        ResourceKind::Retention => serde_json::from_str::<RetentionSettings>(&resource.settings)
-            .is_ok_and(|rule| rule.action == RetentionAction::Keep),
-        kind => kind == ResourceKind::Target,
     }
 }

@@ -145,8 +145,8 @@ fn disable_unfit(
     saved: &dyn View,
     association: AssociationId,
 ) -> Result<Vec<String>, Failure> {
-    let (state, mut names) = (registry.association_state(association), Vec::new());
-    for mut row in state.map_or(Ok(Vec::new()), |state| unfit_rows(saved, state))? {
+    let mut names = Vec::new();
+    for mut row in unfit_rows(saved, registry, association)? {
         let (name, enabled) = match &mut row {
             Row::User(user) => (format!("API user {}", user.access_key), &mut user.enabled),
             Row::Account(account) => (format!("account {:?}", account.username), &mut account.enabled),
