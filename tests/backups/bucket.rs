@@ -10,6 +10,33 @@ use tempfile::TempDir;
 /// Returns true if the bucket must refuse a writing request with this key and body.
 type Refusal = fn(&str, &[u8]) -> bool;
 
+/// What an object of a backup saves.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Saved {
+    /// A round with files of an association.
+    Files,
+    /// A round with accounts and settings.
+    Registry,
+    /// A round of the history.
+    History,
+    /// A backup of a metadata member, which has the registry too.
+    Member,
+}
+
+impl Saved {
+    /// Returns `None` for other objects, such as contents.
+    pub(crate) fn by(key: &str) -> Option<Self> {
+        match key.split('/').collect::<Vec<_>>()[..] {
+            [".filegrid", "backups", ..] => Some(Self::Member),
+            [".filegrid", "state", stream, ..] if stream.ends_with("-history") => Some(Self::History),
+            // An AssociationKey has hyphens, and the ID of a node has none.
+            [".filegrid", "state", stream, ..] if stream.contains('-') => Some(Self::Files),
+            [".filegrid", "state", ..] => Some(Self::Registry),
+            _ => None,
+        }
+    }
+}
+
 /// S3 server with one bucket.
 pub(crate) struct Bucket {
     pub(crate) store: Store,
@@ -102,6 +129,14 @@ impl Bucket {
     /// Returns the keys of an association's rounds, the oldest first.
     pub(crate) fn rounds(&self, association: &str) -> Vec<String> {
         self.store.keys(&format!(".filegrid/state/{association}/"))
+    }
+
+    /// Returns the number of objects with rounds of the registry.
+    pub(crate) fn registry_rounds(&self) -> usize {
+        let keys = self.store.keys(".filegrid/state/");
+        keys.iter()
+            .filter(|key| Saved::by(key) == Some(Saved::Registry))
+            .count()
     }
 
     /// Returns the contents of the objects by which a server claims its targets.

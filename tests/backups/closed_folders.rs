@@ -7,7 +7,7 @@ use filegrid_harness::ftp::{Ftp, PASSWORD};
 use filegrid_harness::{Server, poll};
 use serde_json::{Value, json};
 
-use super::bucket::Bucket;
+use super::bucket::{Bucket, Saved};
 use super::kit::{RecoveryKit, SETTINGS};
 use super::requests::{
     create, download, get, pause, protect, put, rename, send, wait_until_mirrored, wait_until_saved,
@@ -28,17 +28,12 @@ fn closed(names: &[&str]) -> Value {
         .collect()
 }
 
-/// Returns the stream of a round: an AssociationKey, `NODE` for the registry, or `NODE-history`.
-fn stream_of(key: &str) -> Option<&str> {
-    key.strip_prefix(".filegrid/state/")?.split('/').next()
-}
-
 /// Delays a round of the registry. Returns true for a backup of the member, which has the registry too.
 fn save_registry_slowly(key: &str) -> bool {
-    if stream_of(key).is_some_and(|stream| !stream.contains('-')) {
+    if Saved::by(key) == Some(Saved::Registry) {
         pause(5);
     }
-    key.starts_with(".filegrid/backups/")
+    Saved::by(key) == Some(Saved::Member)
 }
 
 impl Office {
@@ -132,7 +127,7 @@ fn a_folder_that_a_round_has_renamed_stays_closed() {
     let (association, held) = (office.node.association().to_owned(), ROUNDS.lock().unwrap());
     // While the bucket holds one round, none can begin between the two changes.
     office.bucket.refuse(|key, _| {
-        if stream_of(key).is_some_and(|stream| stream.matches('-').count() > 1) {
+        if Saved::by(key) == Some(Saved::Files) {
             HAS_ROUND.store(true, Ordering::Relaxed);
             drop(ROUNDS.lock());
         }
@@ -185,15 +180,15 @@ fn a_closed_folder_that_has_left_the_root_cannot_return_under_another_name() {
 fn an_account_that_was_given_an_emptied_directory_is_disabled() {
     let office = Office::start(None);
     let (node, bucket) = (&office.node, &office.bucket);
-    bucket.refuse(|key, _| key.starts_with(".filegrid/state/") && key.contains('-'));
+    bucket.refuse(|key, _| Saved::by(key) == Some(Saved::Files));
     node.call("/api/delete", json!({"Filelist": [SECRET]}));
-    let rounds = bucket.store.keys(".filegrid/state/").len();
+    let rounds = bucket.registry_rounds();
     let eve = json!({"Username": "eve", "Password": PASSWORD, "Chroot": "/team", "AccessRights": "RO"});
     node.call("/ftpaccounts/create", eve);
     let Office {
         node,
         bucket: _bucket,
-    } = office.lose_when(|bucket| bucket.store.keys(".filegrid/state/").len() > rounds);
+    } = office.lose_when(|bucket| bucket.registry_rounds() > rounds);
     assert_hidden(&node, "/project/hr/salaries", SECRET);
     assert_eq!(get(&node, "/ftpaccounts/id/2")["enabled"], false);
 }

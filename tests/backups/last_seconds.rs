@@ -3,7 +3,7 @@
 use filegrid_harness::{Server, poll, poll_eq};
 use serde_json::{Value, json};
 
-use super::bucket::Bucket;
+use super::bucket::{Bucket, Saved};
 use super::kit::{RecoveryKit, SETTINGS};
 use super::requests::{
     archive, assert_present, create, download, get, items, lost, pause, protect, put, rename, send, undelete,
@@ -67,7 +67,7 @@ fn assert_renamed_files_return_once(mode: &str, wait_s: u64) {
         wait_until_mirrored(&node);
     }
     wait_until_saved(&node);
-    bucket.refuse(|key, _| key.starts_with(".filegrid/state/") || key.starts_with(".filegrid/backups/"));
+    bucket.refuse(|key, _| Saved::by(key).is_some());
     rename(&node, &format!("/{mode}/old"), &format!("/{mode}/new"));
     let moved = paths.each_ref().map(|path| path.replace("old", "new"));
     let only_files = |mut paths: Vec<String>| {
@@ -157,7 +157,7 @@ fn a_second_restore_revives_no_file_that_the_first_one_found_and_a_user_deleted(
     let bucket = Bucket::start();
     let (node, target) = mirrored_node(&bucket, &["/mirror/a"], &["mirror"]);
     wait_until_saved(&node);
-    bucket.refuse(|key, _| key.starts_with(".filegrid/state/") || key.starts_with(".filegrid/backups/"));
+    bucket.refuse(|key, _| Saved::by(key).is_some());
     put(&node, &["/late/deleted", "/late/kept"]);
     archive(&node, "/late", &target);
     let kit = RecoveryKit::new(&node, &bucket);
@@ -218,8 +218,7 @@ fn a_file_that_leaves_a_bucket_mirror_while_rounds_fail_keeps_its_held_object() 
     );
     wait_until_mirrored(&node);
     protect(&node, &bucket);
-    let refusal =
-        |key: &str, _: &[u8]| key.starts_with(".filegrid/state/") || key.starts_with(".filegrid/backups/");
+    let refusal = |key: &str, _: &[u8]| Saved::by(key).is_some();
     bucket.refuse(refusal);
     served.refuse(refusal);
     rename(&node, "/served/a", "/a");

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use filegrid_harness::{Server, poll};
 use serde_json::{Value, json};
 
-use super::bucket::Bucket;
+use super::bucket::{Bucket, Saved};
 use super::kit::{RecoveryKit, SETTINGS};
 use super::requests::{assert_present, create, get, protect, put, send, wait_until_saved};
 
@@ -26,11 +26,10 @@ fn add(node: &Server, route: &str, fields: &Value) -> String {
 /// Restores a server of whose last change the bucket has only the registry.
 fn restore_after(node: Server, bucket: &Arc<Bucket>, change: impl FnOnce(&Server)) -> Server {
     wait_until_saved(&node);
-    // Only the rounds of the registry have no hyphen in their keys.
-    bucket.refuse(|key, _| key.contains('-'));
-    let count = bucket.store.keys(".filegrid/state/").len();
+    bucket.refuse(|key, _| Saved::by(key) != Some(Saved::Registry));
+    let count = bucket.registry_rounds();
     change(&node);
-    poll(|| bucket.store.keys(".filegrid/state/").len() > count);
+    poll(|| bucket.registry_rounds() > count);
     let kit = RecoveryKit::new(&node, bucket);
     drop(node);
     let restored = kit.restore(&[]);
