@@ -161,6 +161,28 @@ fn an_upload_to_a_folder_that_was_just_closed_stays_hidden() {
     assert_hidden(&node, "/board/minutes", "/team/board/minutes");
 }
 
+/// A starting mirror finds the file by a comparison, and may run before the backup does.
+#[test]
+#[ignore = "slow"]
+fn an_upload_to_a_folder_that_was_closed_just_before_a_restart_stays_hidden() {
+    static BACKUPS: Mutex<()> = Mutex::new(());
+    let (mut office, held) = (Office::start(Some("mirror")), BACKUPS.lock().unwrap());
+    office
+        .bucket
+        .refuse(|key, _| Saved::by(key).is_some() && BACKUPS.lock().is_ok());
+    office.close(&["project/hr", "board"]);
+    put(&office.node, &["/team/board/minutes"]);
+    Server::kill_together([&mut office.node]);
+    office.bucket.refuse(|key, _| save_registry_slowly(key));
+    drop(held);
+    office.node.restart();
+    let Office {
+        node,
+        bucket: _bucket,
+    } = office.lose_when(|bucket| bucket.store.content("team/board/minutes").is_some());
+    assert_hidden(&node, "/board/minutes", "/team/board/minutes");
+}
+
 #[test]
 #[ignore = "slow"]
 fn a_closed_folder_that_has_left_the_root_cannot_return_under_another_name() {

@@ -76,7 +76,7 @@ pub(super) fn edits(old: Option<&AssociationState>, new: &AssociationState) -> R
     Ok(edits)
 }
 
-/// Returns the objects of an association that may not fit the files among saved rows, and must be disabled.
+/// Returns the objects of an association that may not fit its saved files, and must be disabled.
 ///
 /// Retention rules exempt files from each other. So a change of one concerns all rules, except those that keep files.
 pub(crate) fn unfit_rows(

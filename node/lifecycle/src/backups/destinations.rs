@@ -95,6 +95,13 @@ impl Destinations {
             registry: Some(registry.position()),
         }
     }
+
+    /// Returns the targets with rounds among the protecting ones and `own`; `None` before they are found.
+    pub(super) fn with_rounds_for(&self, own: Uuid) -> Option<Vec<Uuid>> {
+        let targets = self.targets.iter();
+        let targets = targets.filter(|&(&id, target)| target.has_rounds && (target.protects || id == own));
+        self.registry.map(|_| targets.map(|(&id, _)| id).collect())
+    }
 }
 
 /// Returns true if files have their only content at a target, although its rule may be gone.

@@ -32,8 +32,8 @@ impl SavedRounds {
     /// Works like [`SavedRounds::flush`] for a mirror, which must not stand still while rounds fail.
     pub(crate) fn flush_for(&self, mirror: &MirroredFiles, moment: Instant) -> bool {
         let is_flushed = |supervisor: Arc<Supervisor<BackupKind>>| {
-            let jobs = jobs_for(&supervisor, mirror);
-            supervisor.kind.flush(&jobs, &[Part::Rows], moment, 0)
+            jobs_for(&supervisor, mirror)
+                .is_some_and(|jobs| supervisor.kind.flush(&jobs, &[Part::Rows], moment, 0))
         };
         moment + ROUND_TIMEOUT <= clock::monotonic()
             || self.0.get().and_then(Weak::upgrade).is_none_or(is_flushed)
@@ -45,15 +45,25 @@ impl SavedRounds {
             job.status().saved_accounts.as_ref().map(Arc::as_ptr) == Some(state.as_ptr())
         };
         let supervisor = self.0.get().and_then(Weak::upgrade);
-        supervisor.is_none_or(|supervisor| jobs_for(&supervisor, mirror).iter().all(is_saved))
+        supervisor.is_none_or(|supervisor| {
+            jobs_for(&supervisor, mirror).is_some_and(|jobs| jobs.iter().all(is_saved))
+        })
     }
 }
 
-/// Returns the jobs for which a mirror waits.
+/// Returns the jobs for which a mirror waits; `None` until all of them run, as after a start.
 ///
 /// Only its own target and the protecting ones count, so no tenant's slow bucket delays the mirrors of others.
-fn jobs_for(supervisor: &Supervisor<BackupKind>, mirror: &MirroredFiles) -> Vec<Arc<Job<BackupKind>>> {
+fn jobs_for(
+    supervisor: &Supervisor<BackupKind>,
+    mirror: &MirroredFiles,
+) -> Option<Vec<Arc<Job<BackupKind>>>> {
+    let targets = supervisor
+        .kind
+        .destinations
+        .borrow()
+        .with_rounds_for(mirror.target)?;
     let mut jobs = supervisor.jobs_of(mirror.association);
-    jobs.retain(|job| job.key.id == mirror.target || job.status().protects);
-    jobs
+    jobs.retain(|job| targets.contains(&job.key.id) && job.status().parts.contains_key(&Part::Rows));
+    (jobs.len() == targets.len()).then_some(jobs)
 }

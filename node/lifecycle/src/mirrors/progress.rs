@@ -194,6 +194,11 @@ impl Progress {
         self.compared_at != 0 && self.directories.is_empty()
     }
 
+    /// Returns true if a comparison is unfinished.
+    pub(super) fn has_comparison(&self) -> bool {
+        self.full.is_some() || !self.directories.is_empty()
+    }
+
     /// Returns true if it is time for the next comparison of all files.
     pub(super) fn is_comparison_due(&self, now_ms: i64) -> bool {
         let interval_ms = if self.has_unlisted {

@@ -45,10 +45,28 @@ impl Mirror {
         if self.progress.is_listing && self.listing.is_none() && !self.is_bucket() {
             self.begin_listing();
         }
+        // Asked before the events begin a further wait, so that each round lets the comparison advance.
+        let may_compare = self.may_compare()?;
         let has_events = self.has_unread && self.read_events()?;
         let has_conflicts = self.overwrite_next()?;
-        let has_files = self.compare_next()?;
+        let has_files = if may_compare {
+            self.compare_next()?
+        } else {
+            // The events may have brought a directory, or have ended the wait.
+            self.progress.has_comparison() && !self.gate.is_waiting()
+        };
         Ok(has_events || has_conflicts || has_files)
+    }
+
+    /// Returns true if a comparison is due, and need not wait for a round.
+    fn may_compare(&mut self) -> Result<bool, Error> {
+        if !self.progress.has_comparison() {
+            return Ok(false);
+        }
+        let last = self.context.events.last(self.key.association)?;
+        Ok(self
+            .gate
+            .admits((&self.context, &self.files), (last, last), false))
     }
 
     fn read_events(&mut self) -> Result<bool, Error> {

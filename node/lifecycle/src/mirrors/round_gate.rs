@@ -7,6 +7,8 @@
 //! - **A moved directory waits.** Its objects would return as new files, which lack the protection of a restricted
 //!   directory and the memory of flows, and the old paths would look like a mass delete.
 //!
+//! A comparison reads the present tree, so it waits like the last event.
+//!
 //! One round clears all events that exist when the wait begins, so a stream of such changes cannot stop the mirror.
 
 use std::sync::{Arc, Weak};
