@@ -52,7 +52,7 @@ fn a_damaged_backup_is_named_and_a_failed_attempt_ends_the_restore() {
     std::fs::write(&newer, b"damaged").unwrap();
     let output = assert_success(&restore("damaged", &[]));
     assert!(
-        output.contains(&format!("Skipped the newer backup {NEWER}: it is damaged")),
+        output.contains(&format!("Skipped the backup {NEWER}: it is damaged")),
         "{output}"
     );
 

@@ -194,7 +194,7 @@ fn print_report(restored: &RestoredData) {
     let skipped = restored
         .skipped
         .iter()
-        .map(|backup| format!("Skipped the newer backup {backup}."));
+        .map(|backup| format!("Skipped the backup {backup}."));
     let warnings = restored.warnings.iter().map(|warning| format!("{warning}."));
     for line in skipped
         .chain(warnings)

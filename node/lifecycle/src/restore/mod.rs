@@ -184,9 +184,11 @@ async fn restore_rounds(
         last.and_then(|last| Some(taken_ms(&last.location)?.min(last.last_modified.timestamp_millis())));
     let skip = |cause| format!("{ROUNDS}: {cause}; --backup {ROUNDS} restores it all the same");
     if member_ms.is_some_and(|member_ms| member_ms - rounds_ms > MEMBER_DELAY_MS) {
-        reader
-            .skipped
-            .push(skip(format!("its accounts are from {}", rfc3339(rounds_ms))));
+        let cause = format!(
+            "its accounts are from {}, and a backup without bin and history has newer ones",
+            rfc3339(rounds_ms)
+        );
+        reader.skipped.push(skip(cause));
         return Ok(None);
     }
     let (restored, manifest) = server::build(reader, saved, secrets, &fresh.directory).await?;
