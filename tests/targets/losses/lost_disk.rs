@@ -143,10 +143,13 @@ fn a_file_in_the_place_of_a_directory_returns_elsewhere() {
     office.node.put("/report/page", b"page");
     let mirror = office.mirror(&office.target(""), "/", "copy");
     office.back_up();
+    let backups = office.backups();
     office.node.call("/api/delete", json!({"Filelist": ["/report"]}));
     office.node.put("/report", b"report");
     wait_until_current(&office.node, &mirror);
-    office.lose_and_restore("");
+    let key = office.lose();
+    office.keep_backups(&backups);
+    office.restore(&key, "");
     office.node.start_again();
     poll(|| {
         office

@@ -10,6 +10,7 @@ use std::process::Command;
 
 use filegrid_harness::process::assert_success;
 use filegrid_harness::{Response, Server, poll, until};
+use futures::TryStreamExt as _;
 use object_store::ObjectStoreExt as _;
 use serde_json::{Value, json};
 
@@ -113,9 +114,38 @@ impl Office {
 
     /// Deletes `DATA`, and restores it from the newest backup below a prefix. The node is not started.
     fn lose_and_restore(&mut self, prefix: &str) {
+        let key = self.lose();
+        self.restore(&key, prefix);
+    }
+
+    /// Deletes `DATA`, and returns the path of a copy of its secrets key.
+    fn lose(&mut self) -> PathBuf {
         let key = self.node.data().with_extension("key");
         std::fs::copy(self.node.data().join("secrets.key"), &key).unwrap();
         lose_disk(&mut self.node);
+        key
+    }
+
+    /// Returns the keys of all backups and rounds.
+    fn backups(&self) -> Vec<object_store::path::Path> {
+        at_target(&self.s3.target, async |store| {
+            let objects = store.list(Some(&".filegrid".into()));
+            objects
+                .map_ok(|object| object.location)
+                .try_collect()
+                .await
+                .unwrap()
+        })
+    }
+
+    /// Deletes all other backups and rounds, as if the node had been lost before it wrote them.
+    fn keep_backups(&self, kept: &[object_store::path::Path]) {
+        for key in self.backups().iter().filter(|key| !kept.contains(key)) {
+            at_target(&self.s3.target, async |store| store.delete(key).await.unwrap());
+        }
+    }
+
+    fn restore(&self, key: &Path, prefix: &str) {
         let mut restore = Command::new(env!("CARGO_BIN_EXE_filegrid"));
         restore.arg("restore").arg("--data").arg(self.node.data());
         restore.arg("--secrets-key").arg(key);
