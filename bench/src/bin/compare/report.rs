@@ -290,7 +290,8 @@ fn table(rows: &[RowResults]) -> String {
     for measured in rows {
         for entry in &measured.entries {
             if let Some(why) = &entry.failed {
-                let (column, why) = (measured.row.column, why.replace('\n', " "));
+                // The results keep the whole end of a server's log.
+                let (column, why) = (measured.row.column, why.lines().last().unwrap_or_default());
                 let _ = write!(text, "\n{} failed ({column}): `{why}`\n", entry.server);
             }
         }
