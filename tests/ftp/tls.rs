@@ -120,15 +120,17 @@ fn an_empty_file_needs_no_close_notify_unless_it_replaces_content() {
         assert_eq!(file.status, 200, "{line}");
         assert_eq!(file.text(), content, "{line}");
     }
-    // curl gives up a data connection in this way if the server is slow.
-    let data = ftp.passive();
-    ftp.send(b"STOR given-up\r\nPASV\r\n");
-    ftp.expect_reply(150);
-    let Wire::Secure(data) = ftp.wire(data) else {
-        panic!("not secure")
-    };
-    data.sock.shutdown(std::net::Shutdown::Write).unwrap();
-    ftp.expect_reply(426);
-    ftp.expect_reply(227);
-    assert_eq!(server.get("/given-up").status, 404);
+    // A client gives up a data connection in these ways if the server is slow.
+    for (next, code) in [("PASV", 227), ("QUIT", 221)] {
+        let data = ftp.passive();
+        ftp.send(format!("STOR given-up\r\n{next}\r\n").as_bytes());
+        ftp.expect_reply(150);
+        let Wire::Secure(data) = ftp.wire(data) else {
+            panic!("not secure")
+        };
+        data.sock.shutdown(std::net::Shutdown::Write).unwrap();
+        ftp.expect_reply(426);
+        ftp.expect_reply(code);
+        assert_eq!(server.get("/given-up").status, 404, "{next}");
+    }
 }

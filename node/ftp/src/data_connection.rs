@@ -24,7 +24,7 @@ use rustls::server::ServerConfig;
 use super::abort::Abort;
 use super::reply::FtpReply;
 use super::service::{FtpService, FtpSettings};
-use crate::limits::FTP_CLIENT_DEATH_MAX;
+use crate::limits::{FTP_CLIENT_DEATH_MAX, FTP_EMPTY_UPLOAD_WAIT};
 
 /// Way in which the next data connection will be opened.
 #[derive(Default)]
@@ -348,9 +348,7 @@ impl DataConnection {
         }
         if let Some(failure) = failure {
             let is_empty = matches!(failure, Error::Disconnected) && self.was_cut_off() && self.moved == 0;
-            // curl closes a connection whose handshake takes too long, and sends PASV. Its file is not empty.
-            let is_meant = || !abort.is_revoked() && !abort.is_superseded.get();
-            if is_empty && control_outlives(abort, arrived, ended).await && is_meant() {
+            if is_empty && awaits_reply(abort).await {
                 return UploadEnd::EmptyWithoutNotify;
             }
             return UploadEnd::Broken;
@@ -400,11 +398,24 @@ async fn control_outlives(abort: &Abort, end_arrived: Instant, end_read: Instant
     if let Some(rest) = decided.checked_duration_since(clock::monotonic()) {
         uring::sleep(rest).await;
     }
-    // On a busy shard the end of the control connection may not have been read yet.
+    let_control_be_read().await;
+    abort.is_complete() || !abort.was_lost_by(end_arrived + FTP_CLIENT_DEATH_MAX)
+}
+
+/// Returns true if the client of an upload without data keeps waiting for the reply.
+///
+/// curl closes a data connection whose handshake takes too long, and then tries again or leaves. Its file is not empty.
+async fn awaits_reply(abort: &Abort) -> bool {
+    uring::sleep(FTP_EMPTY_UPLOAD_WAIT).await;
+    let_control_be_read().await;
+    !(abort.is_raised() || abort.is_superseded.get() || abort.was_lost_by(clock::monotonic()))
+}
+
+/// Yields, because a busy shard may not have read the control connection yet.
+async fn let_control_be_read() {
     for _ in 0..2 {
         uring::yield_now().await;
     }
-    abort.is_complete() || !abort.was_lost_by(end_arrived + FTP_CLIENT_DEATH_MAX)
 }
 
 fn handshake_failed(error: &HandshakeError) -> FtpReply {

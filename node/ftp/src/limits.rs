@@ -31,6 +31,10 @@ pub(crate) const FTP_UNIQUE_TRIES_MAX_COUNT: usize = 1000;
 ///
 /// Measured: 0.02 to 6 ms.
 pub(crate) const FTP_CLIENT_DEATH_MAX: Duration = Duration::from_millis(10);
+/// Time in which a client can show that it has given up a TLS data connection without data.
+///
+/// That happens on overloaded machines, where its next step is slow too.
+pub(crate) const FTP_EMPTY_UPLOAD_WAIT: Duration = Duration::from_millis(500);
 /// Silence after which an upload without a control connection is cut off: several retransmissions.
 ///
 /// The end of the control connection overtakes the bytes that the client's system has not sent yet.

@@ -390,8 +390,8 @@ impl Session {
     pub(super) async fn watch_control<T>(&mut self, work: impl Future<Output = T>, abort: &Abort) -> T {
         let mut work = pin!(work);
         while !abort.is_raised() {
-            let is_passive = |event: &LineEvent| is(event, "PASV") || is(event, "EPSV");
-            abort.is_superseded.set(self.control.has(is_passive));
+            let moves_on = |event: &LineEvent| is(event, "PASV") || is(event, "EPSV") || is(event, "QUIT");
+            abort.is_superseded.set(self.control.has(moves_on));
             let lost = {
                 let ahead = pin!(self.control.look_ahead());
                 match select(work.as_mut(), ahead).await {
