@@ -346,7 +346,7 @@ mod tests {
     fn a_server_that_failed_is_named_with_its_reason() {
         let mut measured = measured("http-upload-4k", &[("filegrid", Role::Ours, 1.0)]);
         let mut broken = Entry::new("broken", Role::Peer, false);
-        broken.failed = Some("wrong\ncontent".to_owned());
+        broken.failed = Some("line of a log\nwrong content".to_owned());
         measured.entries.push(broken);
         let text = tables(&[measured]);
         assert!(
