@@ -225,6 +225,10 @@ fn a_file_that_leaves_a_bucket_mirror_while_rounds_fail_keeps_its_held_object() 
     poll(|| served.store.content("a").is_none() && !bucket.uploads_of("/served/a").is_empty());
     // The mirror looks at its held objects every three seconds.
     pause(10);
+    // After a start, it looks before the backups run.
+    Server::kill_together([&mut node]);
+    node.restart();
+    pause(10);
     let kit = RecoveryKit::new(&node, &bucket);
     drop(node);
     assert_present(&kit.start(kit.restore(&[]), &["--passive"]), &["/served/a"]);

@@ -96,10 +96,10 @@ impl Destinations {
         }
     }
 
-    /// Returns the targets with rounds among the protecting ones and `own`; `None` before they are found.
-    pub(super) fn with_rounds_for(&self, own: Uuid) -> Option<Vec<Uuid>> {
+    /// Returns the targets with rounds that pass a filter; `None` before they are found.
+    pub(super) fn with_rounds(&self, counts: impl Fn(Uuid, &Destination) -> bool) -> Option<Vec<Uuid>> {
         let targets = self.targets.iter();
-        let targets = targets.filter(|&(&id, target)| target.has_rounds && (target.protects || id == own));
+        let targets = targets.filter(|&(&id, target)| target.has_rounds && counts(id, target));
         self.registry.map(|_| targets.map(|(&id, _)| id).collect())
     }
 }

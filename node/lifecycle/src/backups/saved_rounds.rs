@@ -7,7 +7,9 @@ use filegrid_base::clock;
 use filegrid_common::registry::AssociationState;
 use filegrid_jobs::{Job, Supervisor};
 use filegrid_tree::AssociationId;
+use uuid::Uuid;
 
+use super::destinations::Destination;
 use super::progress::Part;
 use super::{BackupKind, ROUND_TIMEOUT};
 use crate::mirrors::MirroredFiles;
@@ -24,8 +26,8 @@ impl SavedRounds {
     pub(crate) fn flush(&self, association: AssociationId, moment: Instant) -> bool {
         let supervisor = self.0.get().and_then(Weak::upgrade);
         supervisor.is_none_or(|supervisor| {
-            let jobs = supervisor.jobs_of(association);
-            supervisor.kind.flush(&jobs, &[Part::Rows], moment, OUTAGE_MAX_MS)
+            running_jobs(&supervisor, association, |_, _| true)
+                .is_some_and(|jobs| supervisor.kind.flush(&jobs, &[Part::Rows], moment, OUTAGE_MAX_MS))
         })
     }
 
@@ -51,19 +53,27 @@ impl SavedRounds {
     }
 }
 
-/// Returns the jobs for which a mirror waits; `None` until all of them run, as after a start.
+/// Returns the [running jobs](running_jobs) for which a mirror waits.
 ///
 /// Only its own target and the protecting ones count, so no tenant's slow bucket delays the mirrors of others.
 fn jobs_for(
     supervisor: &Supervisor<BackupKind>,
     mirror: &MirroredFiles,
 ) -> Option<Vec<Arc<Job<BackupKind>>>> {
-    let targets = supervisor
-        .kind
-        .destinations
-        .borrow()
-        .with_rounds_for(mirror.target)?;
-    let mut jobs = supervisor.jobs_of(mirror.association);
+    let counts = |id, target: &Destination| target.protects || id == mirror.target;
+    running_jobs(supervisor, mirror.association, counts)
+}
+
+/// Returns the jobs that write an association's rounds to some targets; `None` until all of them run.
+///
+/// After a start, a job that does not run yet would seem to have nothing to save.
+fn running_jobs(
+    supervisor: &Supervisor<BackupKind>,
+    association: AssociationId,
+    counts: impl Fn(Uuid, &Destination) -> bool,
+) -> Option<Vec<Arc<Job<BackupKind>>>> {
+    let targets = supervisor.kind.destinations.borrow().with_rounds(counts)?;
+    let mut jobs = supervisor.jobs_of(association);
     jobs.retain(|job| targets.contains(&job.key.id) && job.status().parts.contains_key(&Part::Rows));
     (jobs.len() == targets.len()).then_some(jobs)
 }

@@ -39,6 +39,8 @@ fn interest(key: &[u8]) -> Interest {
 
 impl<'a> TreeRows<'a> {
     pub(super) fn new(backup: &'a Backup<'a>) -> Self {
+        // With only the new watch, the part would seem to have nothing to save.
+        backup.note_waiting(Part::Rows);
         Self {
             backup,
             association: backup.job.key.association,
