@@ -5,7 +5,7 @@ use std::net::TcpStream;
 
 use filegrid_harness::ftp::{Ftp, server, server_with};
 use filegrid_harness::wire::Wire;
-use filegrid_harness::{is_at_end, random_bytes};
+use filegrid_harness::{is_at_end, poll, random_bytes};
 use serde_json::json;
 
 #[test]
@@ -132,5 +132,37 @@ fn an_empty_file_needs_no_close_notify_unless_it_replaces_content() {
         ftp.expect_reply(426);
         ftp.expect_reply(code);
         assert_eq!(server.get("/given-up").status, 404, "{next}");
+    }
+}
+
+#[test]
+fn a_client_may_leave_an_empty_upload_only_with_publish_unconfirmed() {
+    let mut server = server();
+    server.allow_log("close_notify");
+    let camera = json!({
+        "Username": "camera", "Password": "correct horse", "Chroot": "/", "AccessRights": "RW",
+        "PublishUnconfirmed": true,
+    });
+    server.call("/ftpaccounts/create", camera);
+    for user in ["anna", "camera"] {
+        for quits in [false, true] {
+            let mut ftp = Ftp::connect(&server);
+            ftp.secure(&server);
+            assert!(ftp.try_login(user));
+            let Wire::Secure(data) = ftp.begin(&format!("STOR {user}-{quits}")) else {
+                panic!("not secure")
+            };
+            // The node sees the end of the data long before the client leaves.
+            data.sock.shutdown(std::net::Shutdown::Write).unwrap();
+            std::thread::sleep(std::time::Duration::from_millis(30));
+            if quits {
+                ftp.send(b"QUIT\r\n");
+                ftp.expect_reply(if user == "camera" { 226 } else { 426 });
+            }
+        }
+    }
+    poll(|| server.get("/camera-false").status == 200);
+    for (path, status) in [("/camera-true", 200), ("/anna-false", 404), ("/anna-true", 404)] {
+        assert_eq!(server.get(path).status, status, "{path}");
     }
 }

@@ -32,7 +32,7 @@ pub(super) struct Abort {
     is_revoked: Cell<bool>,
     /// True if the client had sent all of its file long before the control connection ended.
     is_complete: Cell<bool>,
-    /// True if the client has sent PASV, EPSV or QUIT before the reply to this transfer.
+    /// True if the client has given this transfer up by sending its next command before the reply.
     pub(super) is_superseded: Cell<bool>,
     sockets: RefCell<Vec<Rc<Socket>>>,
     waiters: RefCell<Vec<oneshot::Sender<()>>>,

@@ -348,7 +348,7 @@ impl DataConnection {
         }
         if let Some(failure) = failure {
             let is_empty = matches!(failure, Error::Disconnected) && self.was_cut_off() && self.moved == 0;
-            if is_empty && awaits_reply(abort).await {
+            if is_empty && is_meant_empty(abort, publishes_unconfirmed).await {
                 return UploadEnd::EmptyWithoutNotify;
             }
             return UploadEnd::Broken;
@@ -402,13 +402,13 @@ async fn control_outlives(abort: &Abort, end_arrived: Instant, end_read: Instant
     abort.is_complete() || !abort.was_lost_by(end_arrived + FTP_CLIENT_DEATH_MAX)
 }
 
-/// Returns true if the client of an upload without data keeps waiting for the reply.
+/// Returns true if the client of an upload without data keeps waiting for the reply, or may leave.
 ///
 /// curl closes a data connection whose handshake takes too long, and then tries again or leaves. Its file is not empty.
-async fn awaits_reply(abort: &Abort) -> bool {
+async fn is_meant_empty(abort: &Abort, may_leave: bool) -> bool {
     uring::sleep(FTP_EMPTY_UPLOAD_WAIT).await;
     let_control_be_read().await;
-    !(abort.is_raised() || abort.is_superseded.get() || abort.was_lost_by(clock::monotonic()))
+    !abort.is_raised() && !abort.is_superseded.get() && (may_leave || !abort.was_lost_by(clock::monotonic()))
 }
 
 /// Yields, because a busy shard may not have read the control connection yet.

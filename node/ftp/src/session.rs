@@ -389,8 +389,12 @@ impl Session {
     /// ABOR or the loss of the control connection aborts the transfer; STAT gets a reply at once.
     pub(super) async fn watch_control<T>(&mut self, work: impl Future<Output = T>, abort: &Abort) -> T {
         let mut work = pin!(work);
+        let account = self.account.as_ref();
+        let may_leave = account.is_some_and(|account| account.publish_unconfirmed);
         while !abort.is_raised() {
-            let moves_on = |event: &LineEvent| is(event, "PASV") || is(event, "EPSV") || is(event, "QUIT");
+            let moves_on = |event: &LineEvent| {
+                is(event, "PASV") || is(event, "EPSV") || (is(event, "QUIT") && !may_leave)
+            };
             abort.is_superseded.set(self.control.has(moves_on));
             let lost = {
                 let ahead = pin!(self.control.look_ahead());
@@ -401,8 +405,7 @@ impl Session {
             };
             if lost || (self.control.has_ended() && !self.control.has(|event| is(event, "QUIT"))) {
                 let is_complete = abort.note_loss(self.control.socket());
-                let account = self.account.as_ref();
-                if is_complete || account.is_some_and(|account| account.publish_unconfirmed) {
+                if is_complete || may_leave {
                     return work.await;
                 }
                 let is_aborted = self.control.has(|event| is(event, "ABOR"));
