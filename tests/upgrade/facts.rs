@@ -30,6 +30,17 @@ pub(crate) struct Observed {
 }
 
 impl Observed {
+    /// Returns true if a fact is the type of a field of `status`, and that field is null now.
+    pub(crate) fn has_null_in_status(&self, fact: &str) -> bool {
+        let typed = fact
+            .strip_prefix("$.status.")
+            .and_then(|rest| rest.split_once(": "));
+        typed.is_some_and(|(place, _)| {
+            let pointer = format!("/status/{}", place.replace('.', "/"));
+            self.json.pointer(&pointer).is_some_and(Value::is_null)
+        })
+    }
+
     /// Returns a successful reply without facts.
     pub(crate) fn success() -> Self {
         Self {
