@@ -46,10 +46,12 @@ impl Mirror {
             self.begin_listing();
         }
         // Asked before the events begin a further wait, so that each round lets the comparison advance.
+        let has_waited = self.gate.is_waiting();
         let may_compare = self.may_compare()?;
         let has_events = self.has_unread && self.read_events()?;
         let has_conflicts = self.overwrite_next()?;
-        let has_files = if may_compare {
+        // Without such a round, the comparison must not overtake an event that has begun to wait.
+        let has_files = if may_compare && (has_waited || !self.gate.is_waiting()) {
             self.compare_next()?
         } else {
             // The events may have brought a directory, or have ended the wait.
@@ -64,9 +66,7 @@ impl Mirror {
             return Ok(false);
         }
         let last = self.context.events.last(self.key.association)?;
-        Ok(self
-            .gate
-            .admits((&self.context, &self.files), (last, last), false))
+        Ok(self.gate.admits_comparison((&self.context, &self.files), last))
     }
 
     fn read_events(&mut self) -> Result<bool, Error> {
@@ -89,7 +89,7 @@ impl Mirror {
             let is_move = event.kind == EventKind::DirectoryMoved && !changed.directories.is_empty();
             if !self
                 .gate
-                .admits((&self.context, &self.files), (event.sequence, page.last), is_move)
+                .admits_event((&self.context, &self.files), (event.sequence, page.last), is_move)
             {
                 return Ok(false);
             }

@@ -39,7 +39,26 @@ impl RoundGate {
     /// Returns true if the mirror may follow an event. Otherwise it must ask again soon.
     ///
     /// `last_event` is the last event that exists.
-    pub(super) fn admits(
+    pub(super) fn admits_event(
+        &mut self,
+        mirror: (&LifecycleContext, &MirroredFiles),
+        events: (u64, u64),
+        moves_directory: bool,
+    ) -> bool {
+        // The wait of a comparison may be older than this event.
+        self.end_wait(mirror) && self.admits(mirror, events, moves_directory)
+    }
+
+    /// Works like [`RoundGate::admits_event`] for a comparison, which each round lets advance.
+    pub(super) fn admits_comparison(
+        &mut self,
+        mirror: (&LifecycleContext, &MirroredFiles),
+        last_event: u64,
+    ) -> bool {
+        self.admits(mirror, (last_event, last_event), false)
+    }
+
+    fn admits(
         &mut self,
         (context, files): (&LifecycleContext, &MirroredFiles),
         (sequence, last_event): (u64, u64),
@@ -54,6 +73,11 @@ impl RoundGate {
                 self.wait = Some((clock::monotonic(), last_event));
             }
         }
+        self.end_wait((context, files))
+    }
+
+    /// Ends a wait whose round is written. Returns true if no wait remains.
+    fn end_wait(&mut self, (context, files): (&LifecycleContext, &MirroredFiles)) -> bool {
         if let Some((since, until)) = self.wait
             && context.rounds.flush_for(files, since)
         {
