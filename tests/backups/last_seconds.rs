@@ -207,6 +207,17 @@ fn the_saved_version_of_a_file_with_an_unsent_change_returns_in_the_bin() {
 #[test]
 #[ignore = "slow"]
 fn a_file_that_leaves_a_bucket_mirror_while_rounds_fail_keeps_its_held_object() {
+    leave_while_rounds_fail(true);
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_rounds_of_an_earlier_start_keep_a_held_object_without_protection() {
+    leave_while_rounds_fail(false);
+}
+
+/// Moves a file out of a bucket mirror while rounds fail, restarts, and expects it after a restore.
+fn leave_while_rounds_fail(is_protected: bool) {
     let (bucket, served, mut node) = (Bucket::start(), Bucket::start(), Server::start_with(&SETTINGS));
     node.allow_log("backup");
     served.store.insert("a", b"/served/a").unwrap();
@@ -217,19 +228,23 @@ fn a_file_that_leaves_a_bucket_mirror_while_rounds_fail_keeps_its_held_object() 
         &json!({"path": "/served", "mode": "bucket", "target": target}),
     );
     wait_until_mirrored(&node);
-    protect(&node, &bucket);
+    if is_protected {
+        protect(&node, &bucket);
+    }
+    wait_until_saved(&node);
     let refusal = |key: &str, _: &[u8]| Saved::by(key).is_some();
     bucket.refuse(refusal);
     served.refuse(refusal);
     rename(&node, "/served/a", "/a");
-    poll(|| served.store.content("a").is_none() && !bucket.uploads_of("/served/a").is_empty());
+    poll(|| served.store.content("a").is_none());
+    poll(|| !is_protected || !bucket.uploads_of("/served/a").is_empty());
     // The mirror looks at its held objects every three seconds.
     pause(10);
     // After a start, it looks before the backups run.
     Server::kill_together([&mut node]);
     node.restart();
     pause(10);
-    let kit = RecoveryKit::new(&node, &bucket);
+    let kit = RecoveryKit::new(&node, if is_protected { &bucket } else { &served });
     drop(node);
     assert_present(&kit.start(kit.restore(&[]), &["--passive"]), &["/served/a"]);
 }

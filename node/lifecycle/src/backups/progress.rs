@@ -32,6 +32,8 @@ pub(super) struct PartProgress {
     /// Time since which changes wait, in Unix milliseconds.
     pub waiting_since: Option<i64>,
     pub error: Option<String>,
+    /// True if the target has rounds from before this run of the job.
+    pub has_earlier: bool,
     watch: Option<Arc<RowWatch>>,
 }
 
@@ -99,7 +101,8 @@ impl Progress {
             let is_over = part
                 .waiting_since
                 .is_none_or(|since| clock::now_ms() - since >= patience_ms);
-            part.error.is_some() && (is_over || !(self.protects || part.saved.is_some()))
+            let is_restorable = self.protects || part.has_earlier || part.saved.is_some();
+            part.error.is_some() && (is_over || !is_restorable)
         };
         let is_flushed = parts.iter().all(|&part| {
             self.has_saved(part, moment, registry) || self.parts.get(&part).is_some_and(is_given_up)

@@ -152,6 +152,7 @@ impl Backup<'_> {
             series
         } else {
             earlier = list_rounds(&target, Some(source.stream())).await?;
+            self.update(S::PART, |progress| progress.has_earlier = !earlier.is_empty());
             // A restore takes the highest series, also after the clock was set back.
             let after = earlier.last().map_or(0, |last| last.series.saturating_add(1));
             OpenSeries {
