@@ -11,7 +11,7 @@ use filegrid_harness::{Server, poll, random_bytes};
 
 /// Waits longer than the server takes to notice a killed client.
 #[allow(clippy::disallowed_methods, reason = "a test's thread may sleep")]
-fn wait_a_moment() {
+pub(super) fn wait_a_moment() {
     std::thread::sleep(Duration::from_millis(60));
 }
 

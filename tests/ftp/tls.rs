@@ -8,6 +8,8 @@ use filegrid_harness::wire::Wire;
 use filegrid_harness::{is_at_end, poll, random_bytes};
 use serde_json::json;
 
+use super::devices::wait_a_moment;
+
 #[test]
 fn explicit_tls_carries_everything() {
     let server = server();
@@ -154,7 +156,7 @@ fn a_client_may_leave_an_empty_upload_only_with_publish_unconfirmed() {
             };
             // The node sees the end of the data long before the client leaves.
             data.sock.shutdown(std::net::Shutdown::Write).unwrap();
-            std::thread::sleep(std::time::Duration::from_millis(30));
+            wait_a_moment();
             if quits {
                 ftp.send(b"QUIT\r\n");
                 ftp.expect_reply(if user == "camera" { 226 } else { 426 });

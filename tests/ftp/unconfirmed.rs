@@ -1,18 +1,13 @@
 //! Tests of uploads whose client closes both connections at once, as ffmpeg does.
 
 use std::io::Write as _;
-use std::time::Duration;
 
 use filegrid_harness::ftp::{Ftp, account, server};
 use filegrid_harness::limits::set_limits;
 use filegrid_harness::{Server, blobs, dav, poll, random_bytes};
 use serde_json::{Value, json};
 
-/// Waits longer than the server takes to notice a killed client.
-#[allow(clippy::disallowed_methods, reason = "a test's thread may sleep")]
-fn wait_a_moment() {
-    std::thread::sleep(Duration::from_millis(60));
-}
+use super::devices::wait_a_moment;
 
 /// Returns the lines of the access log about unconfirmed uploads.
 fn reports(server: &Server) -> Vec<String> {
