@@ -30,14 +30,20 @@ pub(crate) struct Observed {
 }
 
 impl Observed {
-    /// Returns true if a fact is the type of a field of `status`, and that field is null now.
-    pub(crate) fn has_null_in_status(&self, fact: &str) -> bool {
-        let typed = fact
-            .strip_prefix("$.status.")
-            .and_then(|rest| rest.split_once(": "));
-        typed.is_some_and(|(place, _)| {
-            let pointer = format!("/status/{}", place.replace('.', "/"));
-            self.json.pointer(&pointer).is_some_and(Value::is_null)
+    /// Returns true if a fact concerns a field of `status` that is null or empty now, or a part of it.
+    pub(crate) fn has_cleared_status(&self, fact: &str) -> bool {
+        let place = fact.split_once(": ").map_or(fact, |(place, _)| place);
+        place.strip_prefix("$.status.").is_some_and(|place| {
+            let steps = place.replace("[]", ".0");
+            let mut value = &self.json["status"];
+            for step in steps.split('.') {
+                match value.pointer(&format!("/{step}")) {
+                    Some(part) => value = part,
+                    None => break,
+                }
+            }
+            let is_cleared = value.is_null() || value.as_array().is_some_and(Vec::is_empty);
+            is_cleared && self.json["status"].is_object()
         })
     }
 
@@ -224,4 +230,22 @@ pub(crate) fn parse_help(text: &str) -> (Vec<&str>, Vec<&str>) {
         }
     }
     (commands, flags)
+}
+
+#[test]
+fn only_cleared_fields_of_a_status_excuse_a_fact() {
+    let observed = Observed {
+        json: serde_json::json!({"status": {"lag": 0, "health": {"owed": null, "faults": []}}}),
+        ..Observed::default()
+    };
+    for (fact, is_cleared) in [
+        ("$.status.health.owed: object", true),
+        ("$.status.health.owed.count", true),
+        ("$.status.health.faults[].cause: string", true),
+        ("$.status.health.state", false),
+        ("$.status.lag: string", false),
+        ("$.name: string", false),
+    ] {
+        assert_eq!(observed.has_cleared_status(fact), is_cleared, "{fact}");
+    }
 }

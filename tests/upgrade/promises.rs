@@ -164,7 +164,7 @@ fn replay(fixture: &Fixture) -> Vec<(String, Vec<String>, String)> {
         let is_in_page = |fact: &String| observed.shape.contains(&fact.replacen("$[]", "$.items[]", 1));
         let is_paged = step.starts_with("GET /admin/");
         // A job may notice a change before or after the reply, and then clears fields of its status.
-        let is_cleared = |fact: &String| step.starts_with("PATCH ") && observed.has_null_in_status(fact);
+        let is_cleared = |fact: &String| step.starts_with("PATCH ") && observed.has_cleared_status(fact);
         let mut missing: Vec<_> = missing
             .filter(|fact| !(is_cleared(fact) || (is_paged && is_in_page(fact))))
             .cloned()
