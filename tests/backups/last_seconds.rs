@@ -241,8 +241,7 @@ fn leave_while_rounds_fail(is_protected: bool) {
     // The mirror looks at its held objects every three seconds.
     pause(10);
     // After a start, it looks before the backups run.
-    Server::kill_together([&mut node]);
-    node.restart();
+    node.kill_and_restart();
     pause(10);
     let kit = RecoveryKit::new(&node, if is_protected { &bucket } else { &served });
     drop(node);

@@ -15,6 +15,15 @@ pub(super) fn wait_a_moment() {
     std::thread::sleep(Duration::from_millis(60));
 }
 
+/// Creates the account `camera`, which has `PublishUnconfirmed`.
+pub(super) fn create_camera(server: &Server) {
+    let wanted = serde_json::json!({
+        "Username": "camera", "Password": "correct horse", "Chroot": "/", "AccessRights": "RW",
+        "PublishUnconfirmed": true,
+    });
+    server.call("/ftpaccounts/create", wanted);
+}
+
 /// Sends the first half of a file, pauses, and sends the rest.
 fn send_slowly(data: &mut Wire, bytes: &[u8]) {
     let (first, rest) = bytes.split_at(bytes.len() / 2);
@@ -110,11 +119,7 @@ fn a_client_that_does_not_wait_for_the_reply_is_served() {
     }
     // Publishing after a long upload that closes both connections at once requires the account's
     // PublishUnconfirmed.
-    let wanted = serde_json::json!({
-        "Username": "camera", "Password": "correct horse", "Chroot": "/", "AccessRights": "RW",
-        "PublishUnconfirmed": true,
-    });
-    server.call("/ftpaccounts/create", wanted);
+    create_camera(&server);
     let bytes = random_bytes(300_000, 2);
     let mut ftp = Ftp::login_as(&server, "camera");
     let mut data = ftp.begin("STOR picture");

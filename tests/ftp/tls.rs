@@ -8,7 +8,7 @@ use filegrid_harness::wire::Wire;
 use filegrid_harness::{is_at_end, poll, random_bytes};
 use serde_json::json;
 
-use super::devices::wait_a_moment;
+use super::devices::{create_camera, wait_a_moment};
 
 #[test]
 fn explicit_tls_carries_everything() {
@@ -141,11 +141,7 @@ fn an_empty_file_needs_no_close_notify_unless_it_replaces_content() {
 fn a_client_may_leave_an_empty_upload_only_with_publish_unconfirmed() {
     let mut server = server();
     server.allow_log("close_notify");
-    let camera = json!({
-        "Username": "camera", "Password": "correct horse", "Chroot": "/", "AccessRights": "RW",
-        "PublishUnconfirmed": true,
-    });
-    server.call("/ftpaccounts/create", camera);
+    create_camera(&server);
     for user in ["anna", "camera"] {
         for quits in [false, true] {
             let mut ftp = Ftp::connect(&server);
