@@ -266,6 +266,38 @@ fn a_node_from_an_older_backup_says_what_it_has_lost() {
     );
 }
 
+#[test]
+#[ignore = "slow"]
+fn a_listing_waits_for_a_change_whose_sequence_the_cluster_has_from_lost_changes() {
+    let mut member = Member::started();
+    let mut server = member.node(&[]);
+    server.expect_log("the cluster knows more changes than this node");
+    server.allow_log("metadata cluster unreachable");
+    let last = event_of(&server.json(&server.token, "/api/mkdir", &json!({"Params": "/d"})));
+    tree_with(&server, last);
+    server.terminate();
+    assert!(server.wait_for_end().success());
+    let ChangeId { node, log, .. } = last;
+    let producer = member.store().producer(node, log).unwrap();
+    let jump = StoreCommand::SetSequence {
+        node,
+        log,
+        epoch: producer.epoch,
+        from: producer.applied,
+        to: producer.applied + 1000,
+    };
+    assert!(matches!(member.propose(&jump), Reply::Applied(_)));
+    member.stop();
+    server.start_again();
+    // Each directory takes the comparison some requests.
+    for number in 0..20 {
+        server.put(&format!("/d/{number}/a"), b"1");
+    }
+    let last = event_of(&server.json(&server.token, "/api/mkdir", &json!({"Params": "/d/last"})));
+    member.start();
+    assert_eq!(tree_with(&server, last).len(), 43);
+}
+
 /// A node that cannot know that its data is a copy must create IDs in a separate range until it knows.
 #[test]
 #[ignore = "slow"]

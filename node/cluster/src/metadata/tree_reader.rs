@@ -7,6 +7,7 @@ use filegrid_base::error::Error;
 use filegrid_base::{clock, uring};
 use filegrid_meta::cluster_state::{MetadataStore, TreeView};
 use filegrid_meta::node_api::{ChangeId, ListRequest, TreePage};
+use filegrid_store::ShipProgress;
 use filegrid_tree::{AssociationId, TreePath};
 use futures::future::select;
 
@@ -43,6 +44,15 @@ impl MetadataClient {
         log: u8,
         after: Option<ChangeId>,
     ) -> Result<TreeReader, Error> {
+        // After a loss, the cluster has other changes under the same sequences until this node has set it back.
+        if let Some(change) = after.filter(|change| change.node == self.node)
+            && let Some(progress) = self.progress(change.log)
+            && !is_shipped_in_time(&progress, change.sequence, LIST_AFTER_TIMEOUT_MS).await
+        {
+            return Err(unavailable(
+                "the cluster has not applied a required change yet; retry later",
+            ));
+        }
         let (own, own_lag_ms) = self.own(log).await;
         let shows: Vec<_> = own.into_iter().chain(after).collect();
         let from = if self.is_embedded {
@@ -84,12 +94,7 @@ impl MetadataClient {
             return (None, 0);
         };
         let sequence = progress.applied();
-        if progress.shipped() < sequence {
-            let shipped = std::pin::pin!(progress.wait_shipped(sequence));
-            let late = std::pin::pin!(uring::sleep(Duration::from_millis(LIST_SHIPPED_TIMEOUT_MS)));
-            select(shipped, late).await;
-        }
-        if progress.shipped() < sequence {
+        if !is_shipped_in_time(&progress, sequence, LIST_SHIPPED_TIMEOUT_MS).await {
             // Only 0 means that the cluster has all changes.
             return (None, progress.lag_ms(clock::now_ms()).max(1));
         }
@@ -121,6 +126,16 @@ impl MetadataClient {
     pub(super) fn list(&self, request: ListRequest) -> impl Future<Output = Result<TreePage, Error>> {
         self.query(|session| async move { session.backend().list(request).await })
     }
+}
+
+/// Waits until the cluster has acknowledged a change of this node. Returns false after the timeout.
+async fn is_shipped_in_time(progress: &ShipProgress, sequence: u64, timeout_ms: u64) -> bool {
+    if progress.shipped() < sequence {
+        let shipped = std::pin::pin!(progress.wait_shipped(sequence));
+        let late = std::pin::pin!(uring::sleep(Duration::from_millis(timeout_ms)));
+        select(shipped, late).await;
+    }
+    progress.shipped() >= sequence
 }
 
 impl TreeReader {

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
-use filegrid_base::{clock, metrics};
+use filegrid_base::{clock, metrics, uring};
 use filegrid_meta::cluster_state::{CompareResult, LostReport};
 use filegrid_meta::node_api::RowRange;
 use filegrid_store::Residence;
@@ -190,6 +190,25 @@ impl LogShipper {
                 self.rounds.give_up();
             }
             Err(ended) => return Err(ended),
+        }
+        Ok(())
+    }
+
+    /// Completes the urgent round with one snapshot, while the cluster stays at its sequence.
+    pub(super) async fn compare_all(&mut self, view: &dyn View) -> Result<(), StopReason> {
+        let sequence = self.shipped;
+        while self.rounds.hurries {
+            match self.compared(view, sequence).await {
+                Ok(true) => {}
+                Ok(false) => {
+                    uring::sleep(SHIP_RETRY_MAX).await;
+                    // Only a command shows that this start is fenced.
+                    self.jump(self.shipped, sequence).await?;
+                }
+                // The next step of the round reports the row.
+                Err(StopReason::Store(_)) => break,
+                Err(ended) => return Err(ended),
+            }
         }
         Ok(())
     }

@@ -218,11 +218,15 @@ impl LogShipper {
             node = own,
             "the cluster knows more changes than this node, which has lost them: list/tree may show lost files"
         );
-        // Sending all rows would hide a lost directory whose name is in use again, so that it would never be
-        // reported. Anti-entropy sends what the cluster lacks, and marks lost entries.
-        let sequence = self.committer.progress().applied();
-        self.jump(applied, sequence).await?;
+        self.jump(applied, own).await?;
         self.rounds.start_now();
+        // Shipping the later changes would hide a lost directory whose name is in use again, so anti-entropy sends
+        // their rows. Listings trust the sequence of the cluster, which therefore rises only afterwards.
+        let (view, sequence) = self.committer.snapshot_with_sequence();
+        if sequence > own {
+            self.compare_all(view.as_ref()).await?;
+            self.jump(own, sequence).await?;
+        }
         Ok(())
     }
 
