@@ -5,6 +5,7 @@ use std::net::Shutdown;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
+use filegrid_auth::AccountPrincipal;
 use filegrid_base::clock;
 use filegrid_base::uring::{self, Socket};
 use futures::channel::oneshot;
@@ -21,6 +22,8 @@ use crate::limits::{FTP_CLIENT_DEATH_MAX, FTP_ORPHAN_POLL, FTP_ORPHAN_SILENCE_MA
 #[derive(Default)]
 pub(super) struct Abort {
     is_upload: bool,
+    /// True if a client that leaves before the reply still means its transfer: `PublishUnconfirmed`.
+    may_leave: bool,
     raised_at: Cell<Option<Instant>>,
     /// Earliest time at which the control connection may have ended without QUIT.
     lost_at: Cell<Option<Instant>>,
@@ -32,15 +35,18 @@ pub(super) struct Abort {
     is_revoked: Cell<bool>,
     /// True if the client had sent all of its file long before the control connection ended.
     is_complete: Cell<bool>,
-    /// True if the client has given this transfer up by sending its next command before the reply.
-    pub(super) is_superseded: Cell<bool>,
+    /// True if the client has asked for its next data connection before the reply.
+    pub(super) has_moved_on: Cell<bool>,
+    /// True if the client has sent QUIT before the reply.
+    pub(super) has_quit: Cell<bool>,
     sockets: RefCell<Vec<Rc<Socket>>>,
     waiters: RefCell<Vec<oneshot::Sender<()>>>,
 }
 
 impl Abort {
-    pub(super) fn new(way: TransferDirection) -> Self {
+    pub(super) fn new(way: TransferDirection, account: Option<&AccountPrincipal>) -> Self {
         Self {
+            may_leave: account.is_some_and(|account| account.publish_unconfirmed),
             is_upload: matches!(way, TransferDirection::In { .. }),
             ..Self::default()
         }
@@ -76,7 +82,7 @@ impl Abort {
         self.raise();
     }
 
-    /// Notes the end of the control connection. Returns true if the client had sent its file long before.
+    /// Notes the end of the control connection. Returns true if the transfer [survives](Self::survives_loss) it.
     ///
     /// This tells a client that does not wait for the reply from one that was killed. The times are those at
     /// which the kernel received the packets, so a busy shard does not distort them.
@@ -93,12 +99,18 @@ impl Abort {
         };
         let is_complete = packet.is_some() && self.sockets.borrow().iter().any(is_sent);
         self.is_complete.set(self.is_complete.get() || is_complete);
-        self.is_complete.get()
+        self.survives_loss()
     }
 
-    /// Returns true if the client had sent all of its file long before the control connection ended.
-    pub(super) fn is_complete(&self) -> bool {
-        self.is_complete.get()
+    /// Returns true if the client may leave, or had sent all of its file long before it did.
+    pub(super) fn survives_loss(&self) -> bool {
+        self.may_leave || self.is_complete.get()
+    }
+
+    /// Returns true if the client no longer wants this transfer.
+    pub(super) fn is_abandoned(&self) -> bool {
+        let has_left = self.has_quit.get() || self.was_lost_by(clock::monotonic());
+        self.is_raised() || self.has_moved_on.get() || (has_left && !self.may_leave)
     }
 
     /// Notes that the client is gone: an upload that ends later is not published.

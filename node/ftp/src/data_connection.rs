@@ -334,13 +334,8 @@ impl DataConnection {
     /// Plain FTP marks the end of a file by closing the data connection. If a client is killed, both
     /// connections end, in any order and some milliseconds apart. So this may wait for `FTP_CLIENT_DEATH_MAX`
     /// to see if the control connection ends too. Uploads that took less time than that are trusted, and so
-    /// is `close_notify` of TLS. With `publishes_unconfirmed`, only an abort counts against the upload.
-    pub(super) async fn upload_end(
-        &self,
-        failure: Option<&Error>,
-        abort: &Abort,
-        publishes_unconfirmed: bool,
-    ) -> UploadEnd {
+    /// is `close_notify` of TLS. With `PublishUnconfirmed`, only an abort counts against the upload.
+    pub(super) async fn upload_end(&self, failure: Option<&Error>, abort: &Abort) -> UploadEnd {
         let ended = self.ended.unwrap_or_else(clock::monotonic);
         let arrived = ended.checked_sub(self.end_delay).unwrap_or(ended);
         if abort.is_revoked() || abort.was_raised_by(ended) {
@@ -348,7 +343,7 @@ impl DataConnection {
         }
         if let Some(failure) = failure {
             let is_empty = matches!(failure, Error::Disconnected) && self.was_cut_off() && self.moved == 0;
-            if is_empty && is_meant_empty(abort, publishes_unconfirmed).await {
+            if is_empty && is_meant_empty(abort).await {
                 return UploadEnd::EmptyWithoutNotify;
             }
             return UploadEnd::Broken;
@@ -361,7 +356,7 @@ impl DataConnection {
         }
         let has_notified = self.connection.stream.is_tls() && !self.was_cut_off();
         let is_short = arrived.duration_since(self.started) <= FTP_CLIENT_DEATH_MAX;
-        if publishes_unconfirmed || has_notified || abort.is_complete() || is_short {
+        if abort.survives_loss() || has_notified || is_short {
             return UploadEnd::Confirmed;
         }
         match control_outlives(abort, arrived, ended).await {
@@ -399,16 +394,16 @@ async fn control_outlives(abort: &Abort, end_arrived: Instant, end_read: Instant
         uring::sleep(rest).await;
     }
     let_control_be_read().await;
-    abort.is_complete() || !abort.was_lost_by(end_arrived + FTP_CLIENT_DEATH_MAX)
+    abort.survives_loss() || !abort.was_lost_by(end_arrived + FTP_CLIENT_DEATH_MAX)
 }
 
 /// Returns true if the client of an upload without data keeps waiting for the reply, or may leave.
 ///
 /// curl closes a data connection whose handshake takes too long, and then tries again or leaves. Its file is not empty.
-async fn is_meant_empty(abort: &Abort, may_leave: bool) -> bool {
+async fn is_meant_empty(abort: &Abort) -> bool {
     uring::sleep(FTP_EMPTY_UPLOAD_WAIT).await;
     let_control_be_read().await;
-    !abort.is_raised() && !abort.is_superseded.get() && (may_leave || !abort.was_lost_by(clock::monotonic()))
+    !abort.is_abandoned()
 }
 
 /// Yields, because a busy shard may not have read the control connection yet.

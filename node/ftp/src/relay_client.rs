@@ -191,13 +191,12 @@ impl FtpRelay {
 
     /// Relays an upload and returns the final reply; `None` if the client has aborted it.
     ///
-    /// `publishes_unconfirmed` means the same as for an upload to this node. In `last_phase`, the other node reads the
-    /// last bytes and replies.
+    /// In `last_phase`, the other node reads the last bytes and replies.
     async fn upload(
         &mut self,
         data: &mut DataConnection,
         abort: &Abort,
-        (publishes_unconfirmed, last_phase): (bool, Phase),
+        last_phase: Phase,
     ) -> Result<Option<FtpReply>, RelayLost> {
         let NodeConnection {
             inbound,
@@ -224,9 +223,7 @@ impl FtpRelay {
                 continue;
             }
             // Only this node sees the client's connections, and so if the client was killed.
-            let end = data
-                .upload_end(read.as_ref().err(), abort, publishes_unconfirmed)
-                .await;
+            let end = data.upload_end(read.as_ref().err(), abort).await;
             let (kind, details) = end.frame();
             send_frames(outbound, kind, details).await?;
             receiving.enter(last_phase);
@@ -411,7 +408,7 @@ impl Session {
             FtpCommand::Stor(_) | FtpCommand::Stou(_) | FtpCommand::Appe(_) => self.upload_direction(),
             _ => TransferDirection::Out,
         };
-        let abort = Rc::new(Abort::new(way));
+        let abort = Rc::new(Abort::new(way, self.account.as_ref()));
         self.handle.transfers(Some(Rc::clone(&abort)));
         let done = self.run_relayed_transfer(relay, &first, way, &abort).await;
         self.handle.transfers(None);
@@ -435,11 +432,9 @@ impl Session {
         if self.control.reply(first).await.is_err() {
             return Ok(CommandResult::Disconnect);
         }
-        let rules = self.account.as_ref().map_or((false, Phase::Head), |account| {
-            let last_phase = ftp
-                .links
-                .phase_after_upload(account.association, Some(account.id));
-            (account.publish_unconfirmed, last_phase)
+        let last_phase = self.account.as_ref().map_or(Phase::Head, |account| {
+            ftp.links
+                .phase_after_upload(account.association, Some(account.id))
         });
         let mut must_linger = false;
         let working = async {
@@ -449,7 +444,7 @@ impl Session {
             };
             must_linger = data.must_linger();
             let last = match way {
-                TransferDirection::In { .. } => relay.upload(&mut data, abort, rules).await?,
+                TransferDirection::In { .. } => relay.upload(&mut data, abort, last_phase).await?,
                 TransferDirection::Out => relay.download(&mut data, abort).await?,
             };
             data.end().await;

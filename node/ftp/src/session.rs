@@ -389,13 +389,10 @@ impl Session {
     /// ABOR or the loss of the control connection aborts the transfer; STAT gets a reply at once.
     pub(super) async fn watch_control<T>(&mut self, work: impl Future<Output = T>, abort: &Abort) -> T {
         let mut work = pin!(work);
-        let account = self.account.as_ref();
-        let may_leave = account.is_some_and(|account| account.publish_unconfirmed);
         while !abort.is_raised() {
-            let moves_on = |event: &LineEvent| {
-                is(event, "PASV") || is(event, "EPSV") || (is(event, "QUIT") && !may_leave)
-            };
-            abort.is_superseded.set(self.control.has(moves_on));
+            let moves_on = |event: &LineEvent| is(event, "PASV") || is(event, "EPSV");
+            abort.has_moved_on.set(self.control.has(moves_on));
+            abort.has_quit.set(self.control.has(|event| is(event, "QUIT")));
             let lost = {
                 let ahead = pin!(self.control.look_ahead());
                 match select(work.as_mut(), ahead).await {
@@ -404,8 +401,7 @@ impl Session {
                 }
             };
             if lost || (self.control.has_ended() && !self.control.has(|event| is(event, "QUIT"))) {
-                let is_complete = abort.note_loss(self.control.socket());
-                if is_complete || may_leave {
+                if abort.note_loss(self.control.socket()) {
                     return work.await;
                 }
                 let is_aborted = self.control.has(|event| is(event, "ABOR"));

@@ -155,7 +155,6 @@ impl Session {
             replaced: target.files.check_target(&target.path)?,
             room: target.make_room(announced).await?,
             target,
-            publishes_unconfirmed: self.user()?.publish_unconfirmed,
             converts_line_ends,
             unconfirmed_reply: None,
         };
@@ -194,7 +193,7 @@ impl Session {
         way: TransferDirection,
         work: impl AsyncFnOnce(&mut DataConnection, &Abort) -> Result<(), Error>,
     ) -> Result<(), CommandResult> {
-        let abort = Rc::new(Abort::new(way));
+        let abort = Rc::new(Abort::new(way, self.account.as_ref()));
         self.handle.transfers(Some(Rc::clone(&abort)));
         self.handle.show(self.operation.as_ref());
         let mut moved = 0;

@@ -25,8 +25,6 @@ pub(super) struct Upload {
     pub(super) replaced: Option<u64>,
     /// Room for the file when the upload began.
     pub(super) room: UploadRoom,
-    /// Publishes the file even if the client may have been killed before it had sent everything.
-    pub(super) publishes_unconfirmed: bool,
     /// Stores each CRLF as LF.
     pub(super) converts_line_ends: bool,
     /// Reply to an unconfirmed upload. The client is gone, but access log and history show the text.
@@ -124,9 +122,7 @@ impl Upload {
             self.receive(&mut *data, &base).await?
         };
         data.end().await;
-        let end = data
-            .upload_end(broken.as_ref(), abort, self.publishes_unconfirmed)
-            .await;
+        let end = data.upload_end(broken.as_ref(), abort).await;
         // The rest of `stored` pins the received blob until this function returns.
         let new = NewContent {
             content: stored.content,
