@@ -1,6 +1,6 @@
 //! A restore shows no closed file to an account, whatever has changed in the last seconds.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use filegrid_harness::ftp::{Ftp, PASSWORD};
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::bucket::{Bucket, Saved};
 use super::kit::{RecoveryKit, SETTINGS};
 use super::requests::{
-    create, download, get, pause, protect, put, rename, send, wait_until_mirrored, wait_until_saved,
+    create, download, get, pause, protect, put, put_many, rename, send, wait_until_mirrored, wait_until_saved,
 };
 
 const SECRET: &str = "/team/project/hr/salaries";
@@ -146,6 +146,37 @@ fn a_folder_that_a_round_has_renamed_stays_closed() {
         bucket: _bucket,
     } = office.lose_when(|bucket| bucket.rounds(&association).len() >= count + 2);
     assert_hidden(&node, "/plan/hr/salaries", SECRET);
+}
+
+/// The round for which the comparison of a new mirror waits does not have the later move.
+#[test]
+#[ignore = "slow"]
+fn a_comparison_does_not_take_a_moved_directory_past_its_round() {
+    static ARRIVED: AtomicUsize = AtomicUsize::new(0);
+    static ADMITTED: AtomicUsize = AtomicUsize::new(0);
+    let (Office { node, bucket }, mirrored) = (Office::start(None), Bucket::start());
+    bucket.refuse(|_, _| false);
+    // More than the one step of the comparison that each round allows.
+    put_many(&node, "early", 510, b"");
+    wait_until_saved(&node);
+    bucket.refuse(|key, _| {
+        if Saved::by(key) == Some(Saved::Files) {
+            let number = ARRIVED.fetch_add(1, Ordering::Relaxed);
+            poll(|| ADMITTED.load(Ordering::Relaxed) > number);
+        }
+        false
+    });
+    let target = create(&node, "/targets", &mirrored.target());
+    create(&node, "/mirrors", &json!({"path": "/", "target": target}));
+    poll(|| ARRIVED.load(Ordering::Relaxed) == 1);
+    rename(&node, "/team/project", "/parked");
+    ADMITTED.store(1, Ordering::Relaxed);
+    poll(|| ARRIVED.load(Ordering::Relaxed) == 2);
+    pause(5);
+    let early = mirrored.store.keys("parked/");
+    ADMITTED.store(usize::MAX, Ordering::Relaxed);
+    assert_eq!(early, [""; 0]);
+    poll(|| mirrored.store.content("parked/hr/salaries").is_some());
 }
 
 #[test]

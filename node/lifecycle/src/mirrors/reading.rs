@@ -45,28 +45,21 @@ impl Mirror {
         if self.progress.is_listing && self.listing.is_none() && !self.is_bucket() {
             self.begin_listing();
         }
-        // Asked before the events begin a further wait, so that each round lets the comparison advance.
-        let has_waited = self.gate.is_waiting();
-        let may_compare = self.may_compare()?;
+        let has_round = self.gate.end_wait(&self.context, &self.files);
         let has_events = self.has_unread && self.read_events()?;
         let has_conflicts = self.overwrite_next()?;
-        // Without such a round, the comparison must not overtake an event that has begun to wait.
-        let has_files = if may_compare && (has_waited || !self.gate.is_waiting()) {
-            self.compare_next()?
-        } else {
-            // The events may have brought a directory, or have ended the wait.
-            self.progress.has_comparison() && !self.gate.is_waiting()
-        };
+        // Each round lets a comparison advance, so that a stream of waiting events cannot stop it.
+        let has_files =
+            self.progress.has_comparison() && (self.may_compare()? || has_round) && self.compare_next()?;
         Ok(has_events || has_conflicts || has_files)
     }
 
-    /// Returns true if a comparison is due, and need not wait for a round.
+    /// Returns true if a comparison need not wait for a round.
     fn may_compare(&mut self) -> Result<bool, Error> {
-        if !self.progress.has_comparison() {
-            return Ok(false);
-        }
         let last = self.context.events.last(self.key.association)?;
-        Ok(self.gate.admits_comparison((&self.context, &self.files), last))
+        Ok(self
+            .gate
+            .admits((&self.context, &self.files), (last, last), false))
     }
 
     fn read_events(&mut self) -> Result<bool, Error> {
@@ -89,7 +82,7 @@ impl Mirror {
             let is_move = event.kind == EventKind::DirectoryMoved && !changed.directories.is_empty();
             if !self
                 .gate
-                .admits_event((&self.context, &self.files), (event.sequence, page.last), is_move)
+                .admits((&self.context, &self.files), (event.sequence, page.last), is_move)
             {
                 return Ok(false);
             }

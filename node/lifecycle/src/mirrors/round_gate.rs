@@ -36,29 +36,21 @@ impl RoundGate {
         self.wait.is_some()
     }
 
-    /// Returns true if the mirror may follow an event. Otherwise it must ask again soon.
+    /// Ends a wait whose round is written, and returns true then.
+    pub(super) fn end_wait(&mut self, context: &LifecycleContext, files: &MirroredFiles) -> bool {
+        let ended = self
+            .wait
+            .take_if(|(since, _)| context.rounds.flush_for(files, *since));
+        if let Some((_, last_event)) = ended {
+            self.cleared_until = last_event;
+        }
+        ended.is_some()
+    }
+
+    /// Returns true if the mirror may follow an event. Otherwise it must call [`RoundGate::end_wait`] soon.
     ///
     /// `last_event` is the last event that exists.
-    pub(super) fn admits_event(
-        &mut self,
-        mirror: (&LifecycleContext, &MirroredFiles),
-        events: (u64, u64),
-        moves_directory: bool,
-    ) -> bool {
-        // The wait of a comparison may be older than this event.
-        self.end_wait(mirror) && self.admits(mirror, events, moves_directory)
-    }
-
-    /// Works like [`RoundGate::admits_event`] for a comparison, which each round lets advance.
-    pub(super) fn admits_comparison(
-        &mut self,
-        mirror: (&LifecycleContext, &MirroredFiles),
-        last_event: u64,
-    ) -> bool {
-        self.admits(mirror, (last_event, last_event), false)
-    }
-
-    fn admits(
+    pub(super) fn admits(
         &mut self,
         (context, files): (&LifecycleContext, &MirroredFiles),
         (sequence, last_event): (u64, u64),
@@ -71,17 +63,8 @@ impl RoundGate {
             let is_saved = known.ptr_eq(&self.accounts) || context.rounds.has_accounts(files, &self.accounts);
             if moves_directory || !is_saved {
                 self.wait = Some((clock::monotonic(), last_event));
+                self.end_wait(context, files);
             }
-        }
-        self.end_wait((context, files))
-    }
-
-    /// Ends a wait whose round is written. Returns true if no wait remains.
-    fn end_wait(&mut self, (context, files): (&LifecycleContext, &MirroredFiles)) -> bool {
-        if let Some((since, until)) = self.wait
-            && context.rounds.flush_for(files, since)
-        {
-            (self.wait, self.cleared_until) = (None, until);
         }
         self.wait.is_none()
     }
