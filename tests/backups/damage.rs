@@ -6,7 +6,7 @@ use serde_json::json;
 use super::bucket::Bucket;
 use super::kit::{RecoveryKit, SETTINGS};
 use super::requests::{
-    assert_present, create, items, lost, pause, protect, put, wait_until_mirrored, wait_until_saved,
+    assert_present, create, items, lost, protect, put, wait_until_mirrored, wait_until_saved,
 };
 
 /// Files of the older series, and of three rounds of the newer one.
@@ -130,33 +130,6 @@ fn a_backup_of_the_earlier_kind_is_restored_by_its_name_or_without_rounds() {
     for restored in [named, kit.restore(&[])] {
         assert_present(&kit.start(restored, &[]), &["/in/a"]);
     }
-}
-
-#[test]
-#[ignore = "slow"]
-fn outdated_rounds_give_way_to_a_backup_of_the_earlier_kind() {
-    let (bucket, mut node) = (Bucket::start(), Server::start_with(&SETTINGS));
-    node.allow_log("backup");
-    let mut target = bucket.target();
-    let mirror = json!({"target": create(&node, "/targets", &target)});
-    create(&node, "/mirrors", &mirror);
-    wait_until_mirrored(&node);
-    poll(|| bucket.registry_rounds() > 0);
-    bucket.refuse(|key, _| key.starts_with(".filegrid/state/"));
-    // Rounds are outdated after 30 seconds.
-    pause(32);
-    let newest = || bucket.store.keys(".filegrid/backups/").pop();
-    let before = newest();
-    target["name"] = json!("newer");
-    create(&node, "/targets", &target);
-    poll(|| newest() != before);
-    let kit = RecoveryKit::new(&node, &bucket);
-    drop(node);
-    let restored = kit.restore(&[]);
-    let text = restored.text();
-    let is_cause = |line: &str| line.starts_with("Skipped") && line.contains("without bin and history");
-    assert!(text.lines().any(is_cause), "{text}");
-    assert_eq!(items(&kit.start(restored, &[]), "/targets").len(), 2);
 }
 
 #[test]

@@ -4,6 +4,7 @@ pub(crate) mod bucket;
 mod closed_folders;
 mod costs;
 mod damage;
+mod failing_rounds;
 mod fence;
 pub(crate) mod kit;
 mod last_seconds;

@@ -69,7 +69,7 @@ const KEPT_COUNT: usize = 3;
 const KEPT_HOURS_COUNT: usize = 10;
 
 /// Start of a backup: identity of the node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Manifest {
     /// ID of the node.
@@ -80,6 +80,9 @@ pub(crate) struct Manifest {
     pub(crate) start_number: u32,
     /// Files of `DATA` with host keys, certificates and an unsearched period, by their relative path.
     pub(crate) files: BTreeMap<String, String>,
+    /// True if the target was receiving the rounds of all associations.
+    #[serde(default)]
+    pub(crate) follows_rounds: bool,
 }
 
 /// Last backup at a target since the start of its job.
@@ -139,15 +142,14 @@ impl Backup<'_> {
             return Ok(Duration::ZERO);
         }
         self.note_waiting(Part::Member);
-        // A restore prefers the rounds, unless that of the registry is much older than this backup.
-        self.job.status().registry = None;
         let mut jobs = self.supervisor.jobs();
         jobs.retain(|job| job.key.id == self.target.id);
         self.kind
             .wait_for_rounds(&jobs, &[Part::Registry, Part::Rows], ROUNDS_TIMEOUT)
             .await;
+        let follows_rounds = has_rounds && !jobs.iter().any(|job| job.status().is_failing(Part::Rows));
         let (target, begun) = (self.open_target()?, clock::monotonic());
-        write_backup(context, store, &target, is_refused).await?;
+        write_backup(context, store, &target, follows_rounds, is_refused).await?;
         let bytes = remove_old(&target, context.node)
             .await?
             .map_or(0, |written| written.size);
@@ -229,6 +231,7 @@ async fn write_backup(
     context: &LifecycleContext,
     store: &Arc<MetadataStore>,
     target: &OpenTarget,
+    follows_rounds: bool,
     is_refused: &mut bool,
 ) -> Result<(), String> {
     let node = context.node;
@@ -243,6 +246,7 @@ async fn write_backup(
         logs: context.logs,
         start_number: start.unwrap_or(0),
         files,
+        follows_rounds,
     };
     // Restores take the last name, also after the clock was set back. `remove_old` reports a listing that fails.
     let earlier = list_backups(target, node).await.unwrap_or_default();

@@ -10,7 +10,7 @@ use filegrid_common::registry::{AssociationState, Registry, RegistryPosition};
 use filegrid_store::{Interest, RowWatch};
 use tokio::sync::watch;
 
-use super::Backup;
+use super::{Backup, ROUND_TIMEOUT};
 
 /// Work of a job that succeeds or fails by itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,7 +44,7 @@ pub(crate) struct Progress {
     pub(super) protects: bool,
     /// Empty until the job runs.
     pub(super) parts: BTreeMap<Part, PartProgress>,
-    /// Registry of the last round that has begun; `None` makes a round due.
+    /// Registry of the last round that has begun.
     pub(super) registry: Option<RegistryPosition>,
     /// State of the association in the last round of its rows that has begun.
     pub(super) accounts: Option<Arc<AssociationState>>,
@@ -85,6 +85,15 @@ impl Progress {
     pub(super) fn has_saved(&self, part: Part, moment: Instant, registry: &Registry) -> bool {
         let saved = self.parts.get(&part).and_then(|progress| progress.saved);
         saved.is_some_and(|(until, _)| until > moment) || self.is_current(part, registry)
+    }
+
+    /// Returns true if the last attempt of a part has failed, or takes too long.
+    pub(super) fn is_failing(&self, part: Part) -> bool {
+        let is_late =
+            |since| u128::try_from(clock::now_ms() - since).is_ok_and(|ms| ms > ROUND_TIMEOUT.as_millis());
+        self.parts
+            .get(&part)
+            .is_some_and(|progress| progress.error.is_some() || progress.waiting_since.is_some_and(is_late))
     }
 
     /// Returns true if some parts are saved up to a moment, or are given up. Otherwise hurries them.

@@ -23,7 +23,7 @@ use crate::backups::sealed_file::unseal;
 const MANIFEST_MAX_BYTES: u32 = 16 << 20;
 
 /// Cause why a backup was not restored.
-enum BackupError {
+pub(super) enum BackupError {
     /// It is gone, damaged or encrypted with another key, so an older one is the best there is.
     Unusable(String),
     /// Another attempt may succeed. An older backup would needlessly bring back old passwords.
@@ -64,7 +64,6 @@ pub(super) async fn restore(
     let mut skipped = Vec::new();
     for object in backups.iter().rev() {
         let (fresh, name) = (NewData::create(data)?, name_of(object));
-        (options.progress)(format_args!("Reading the backup {name}"));
         let error = match fresh.fill(options, secrets, object).await {
             Ok(restored) => {
                 return fresh.publish(data).map(|()| RestoredData { skipped, ..restored });
@@ -86,7 +85,7 @@ pub(super) async fn restore(
     Err(format!("no backup can be restored:\n{}", skipped.join("\n")))
 }
 
-fn name_of(object: &ObjectMeta) -> &str {
+pub(super) fn name_of(object: &ObjectMeta) -> &str {
     object.location.filename().unwrap_or_default()
 }
 
@@ -128,29 +127,41 @@ impl NewData {
         secrets: &SecretBox,
         object: &ObjectMeta,
     ) -> Result<RestoredData, BackupError> {
-        let [sealed, plain, rows] = ["sealed", "plain", "rows"].map(|name| self.directory.join(name));
-        download(options.target, object, &sealed).await?;
-        // The first pass writes nothing, so that a full disk is not taken for damage.
-        unseal(File::open(&sealed)?, secrets, PURPOSE, &mut io::sink()).map_err(BackupError::Unusable)?;
-        unseal(File::open(&sealed)?, secrets, PURPOSE, &mut File::create(&plain)?)
-            .map_err(BackupError::Failed)?;
-        let mut content = File::open(&plain)?;
-        let manifest = read_manifest(&mut content)?;
-        io::copy(&mut content, &mut File::create(&rows)?)?;
-        // An embedded member is number 1, and has no address.
-        let members = BTreeMap::from([(1, String::new())]);
-        let header = backup::restore(&rows, &self.directory.join("meta"), &members);
-        let header = header.map_err(|error| BackupError::Failed(error.to_string()))?;
-        for file in [sealed, plain, rows] {
-            std::fs::remove_file(file)?;
-        }
+        let (manifest, taken_ms) = unpack(options, secrets, object, &self.directory).await?;
         self.write_files(&manifest, options.secrets_key)?;
         Ok(RestoredData {
             node: manifest.node,
-            taken_ms: header.taken_ms,
+            taken_ms,
             ..RestoredData::default()
         })
     }
+}
+
+/// Creates the member of a backup as `meta` in a directory. Returns its time in Unix milliseconds too.
+pub(super) async fn unpack(
+    options: &RestoreOptions<'_>,
+    secrets: &SecretBox,
+    object: &ObjectMeta,
+    directory: &Path,
+) -> Result<(Manifest, i64), BackupError> {
+    (options.progress)(format_args!("Reading the backup {}", name_of(object)));
+    let [sealed, plain, rows] = ["sealed", "plain", "rows"].map(|name| directory.join(name));
+    download(options.target, object, &sealed).await?;
+    // The first pass writes nothing, so that a full disk is not taken for damage.
+    unseal(File::open(&sealed)?, secrets, PURPOSE, &mut io::sink()).map_err(BackupError::Unusable)?;
+    unseal(File::open(&sealed)?, secrets, PURPOSE, &mut File::create(&plain)?)
+        .map_err(BackupError::Failed)?;
+    let mut content = File::open(&plain)?;
+    let manifest = read_manifest(&mut content)?;
+    io::copy(&mut content, &mut File::create(&rows)?)?;
+    // An embedded member is number 1, and has no address.
+    let members = BTreeMap::from([(1, String::new())]);
+    let header = backup::restore(&rows, &directory.join("meta"), &members);
+    let header = header.map_err(|error| BackupError::Failed(error.to_string()))?;
+    for file in [sealed, plain, rows] {
+        std::fs::remove_file(file)?;
+    }
+    Ok((manifest, header.taken_ms))
 }
 
 async fn download(target: &OpenTarget, object: &ObjectMeta, to: &Path) -> Result<(), BackupError> {

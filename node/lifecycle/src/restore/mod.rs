@@ -10,12 +10,14 @@
 //! | `earlier_versions` | what remains of a file whose last change is lost |
 //! | `source` | the address of the bucket in the restored registry |
 //! | `member_backup` | the restore of a single server without rounds |
+//! | `member_state` | what such a backup has that the rounds lack |
 //! | `new_data` | the directory that becomes `DATA` |
 
 mod earlier_versions;
 mod listings;
 mod locator;
 mod member_backup;
+mod member_state;
 mod new_data;
 mod rounds;
 mod server;
@@ -28,20 +30,17 @@ use std::path::Path;
 use std::sync::Arc;
 
 use filegrid_auth::{RegistryCache, SecretBox};
-use filegrid_common::calendar::rfc3339;
 use filegrid_common::target_url::TargetFields;
 use filegrid_targets::{OpenTarget, Targets};
 use filegrid_tree::AssociationId;
 
+use self::member_state::MemberState;
 use self::new_data::{NewData, check_empty};
 use self::rounds::{RoundReader, SavedRegistry};
 use crate::backups::Failure;
-use crate::backups::cluster_backup::{list_backups, taken_ms};
 
 /// Name by which an operator chooses the rounds, even if a backup of the member seems better.
 const ROUNDS: &str = "state";
-/// Time by which a backup of the member follows its round of the registry at most.
-const MEMBER_DELAY_MS: i64 = 30_000;
 
 /// Receives the present step of a restore, many times a second.
 pub type Progress<'a> = &'a dyn Fn(fmt::Arguments<'_>);
@@ -92,6 +91,10 @@ pub struct RestoredAssociation {
     pub name: String,
     /// Time of its last intact round in Unix milliseconds; `None` without one.
     pub taken_ms: Option<i64>,
+    /// Sequence of its log in that round.
+    pub sequence: u64,
+    /// Highest version of its files in that round.
+    pub newest_version: u64,
     /// True if it has no such round, and is not merely too new for one.
     pub lacks_rounds: bool,
     /// Number of files whose objects were seen.
@@ -170,41 +173,31 @@ pub async fn restore(options: &RestoreOptions<'_>) -> Result<RestoredData, Strin
 /// Fills a directory from the rounds. Returns `None` if a backup of the member brings back more.
 async fn restore_rounds(
     reader: &mut RoundReader<'_>,
-    saved: SavedRegistry,
+    mut saved: SavedRegistry,
     secrets: &Arc<SecretBox>,
     fresh: &NewData,
 ) -> Result<Option<RestoredData>, Failure> {
-    let (options, rounds_ms) = (reader.options, saved.header.taken_ms);
-    let last = list_backups(options.target, saved.header.node)
-        .await?
-        .pop()
-        .filter(|_| options.backup.is_none());
-    // Its name may be from a wrong clock, and its arrival from a copy of the bucket.
-    let member_ms =
-        last.and_then(|last| Some(taken_ms(&last.location)?.min(last.last_modified.timestamp_millis())));
-    let skip = |cause| format!("{ROUNDS}: {cause}; --backup {ROUNDS} restores it all the same");
-    if member_ms.is_some_and(|member_ms| member_ms - rounds_ms > MEMBER_DELAY_MS) {
-        let cause = format!(
-            "its accounts are from {}, and a backup without bin and history has newer ones",
-            rfc3339(rounds_ms)
-        );
-        reader.skipped.push(skip(cause));
-        return Ok(None);
+    let (options, scratch) = (reader.options, fresh.directory.join("member"));
+    std::fs::create_dir(&scratch)?;
+    let member = match options.backup {
+        Some(_) => None,
+        None => MemberState::open(options, secrets, &saved, &scratch).await?,
+    };
+    let accounts_ms = member
+        .as_ref()
+        .and_then(|member| member.update(&mut saved).then_some(member.taken_ms));
+    let (mut restored, manifest) = server::build(reader, saved, secrets, &fresh.directory).await?;
+    restored.taken_ms = accounts_ms.unwrap_or(restored.taken_ms);
+    if let Some(member) = member {
+        for association in restored.associations.iter().flatten() {
+            if let Some(gap) = member.find_gap(association)? {
+                let line = format!("{ROUNDS}: {gap}; --backup {ROUNDS} restores it all the same");
+                reader.skipped.push(line);
+                return Ok(None);
+            }
+        }
     }
-    let (restored, manifest) = server::build(reader, saved, secrets, &fresh.directory).await?;
-    // A server that has become a cluster has left an old one.
-    if member_ms.is_some_and(|member_ms| rounds_ms - member_ms < MEMBER_DELAY_MS)
-        && let Some(association) = restored
-            .associations
-            .iter()
-            .flatten()
-            .find(|association| association.lacks_rounds)
-    {
-        reader
-            .skipped
-            .push(skip(format!("it lacks the association {}", association.key)));
-        return Ok(None);
-    }
+    std::fs::remove_dir_all(&scratch)?;
     fresh.write_files(&manifest, options.secrets_key)?;
     Ok(Some(restored))
 }

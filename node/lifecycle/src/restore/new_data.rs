@@ -151,6 +151,7 @@ mod tests {
             logs: 2,
             start_number: 5,
             files: BTreeMap::from([(name.to_owned(), "key".to_owned())]),
+            follows_rounds: false,
         };
         fresh.write_files(&manifest("ssh/ed25519"), &key).unwrap();
         fresh.publish(&data).unwrap();

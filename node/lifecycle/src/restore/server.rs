@@ -135,6 +135,7 @@ pub(super) async fn build(
             logs,
             start_number: header.start_number,
             files,
+            ..Manifest::default()
         },
     ))
 }
@@ -258,6 +259,7 @@ impl ServerBuilder<'_, '_> {
             self.note_loss(key, DataHistory::default(), 0, 0)?;
             return Ok(report);
         };
+        report.sequence = header.sequence;
         self.header.sequence = self.header.sequence.max(header.sequence);
         self.header.start_number = self.header.start_number.max(header.start_number);
         self.copy_state(key, |key| !Consumer::Mirror.owns(key) && !is_upload_key(key))?;
