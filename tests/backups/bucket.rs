@@ -110,6 +110,13 @@ impl Bucket {
         *self.refusal.lock().unwrap() = refusal;
     }
 
+    /// Removes the objects with a prefix.
+    pub(crate) fn remove_all(&self, prefix: &str) {
+        for key in self.store.keys(prefix) {
+            self.store.remove(&key).unwrap();
+        }
+    }
+
     /// Returns method and key of each writing request so far.
     pub(crate) fn writes(&self) -> Vec<String> {
         let writes = self.writes.lock().unwrap();

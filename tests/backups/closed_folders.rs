@@ -233,7 +233,7 @@ fn a_closed_folder_that_has_left_the_root_cannot_return_under_another_name() {
 fn an_account_that_was_given_an_emptied_directory_is_disabled() {
     let office = Office::start(None);
     let (node, bucket) = (&office.node, &office.bucket);
-    bucket.refuse(|key, _| Saved::by(key) == Some(Saved::Files));
+    bucket.refuse(|key, _| matches!(Saved::by(key), Some(Saved::Files | Saved::Member)));
     node.call("/api/delete", json!({"Filelist": [SECRET]}));
     let rounds = bucket.registry_rounds();
     let eve = json!({"Username": "eve", "Password": PASSWORD, "Chroot": "/team", "AccessRights": "RO"});

@@ -67,6 +67,7 @@ fn a_damaged_or_missing_round_gives_the_state_before_it() {
     });
     let kit = RecoveryKit::new(&node, &bucket);
     drop(node);
+    bucket.remove_all(".filegrid/backups/");
     assert!(!kit.check(0).contains("Skipped"));
 
     flip_bit(&bucket, &last);
@@ -124,9 +125,7 @@ fn a_backup_of_the_earlier_kind_is_restored_by_its_name_or_without_rounds() {
     drop(node);
     let backup = bucket.store.keys(".filegrid/backups/").pop().unwrap();
     let named = kit.restore(&["--backup", backup.rsplit('/').next().unwrap()]);
-    for round in bucket.store.keys(".filegrid/state/") {
-        bucket.store.remove(&round).unwrap();
-    }
+    bucket.remove_all(".filegrid/state/");
     for restored in [named, kit.restore(&[])] {
         assert_present(&kit.start(restored, &[]), &["/in/a"]);
     }
@@ -140,12 +139,14 @@ fn a_check_fails_for_an_association_without_rounds() {
     protect(&node, &bucket);
     let (kit, rounds) = (
         RecoveryKit::new(&node, &bucket),
-        bucket.rounds(node.association()),
+        format!(".filegrid/state/{}/", node.association()),
     );
     drop(node);
-    rounds
-        .iter()
-        .for_each(|round| bucket.store.remove(round).unwrap());
+    bucket.remove_all(&rounds);
+    assert!(kit.check(1).contains("the memory of its flows are lost"));
+    let copy = kit.start(kit.restore(&[]), &["--passive"]);
+    assert_present(&copy, &["/a"]);
+    bucket.remove_all(".filegrid/backups/");
     assert!(kit.check(1).contains("has no saved state"));
 }
 

@@ -3,12 +3,14 @@
 use std::sync::Arc;
 
 use filegrid_harness::ftp::{Ftp, PASSWORD};
-use filegrid_harness::{Server, poll};
+use filegrid_harness::{Server, poll, poll_eq};
 use serde_json::json;
 
 use super::bucket::Bucket;
 use super::kit::RecoveryKit;
-use super::requests::{assert_present, get, protect, put, send, undelete, wait_until_saved};
+use super::requests::{
+    assert_present, download, get, lost, protect, put, rename, send, undelete, wait_until_saved,
+};
 
 /// Starts a protected server with a file in its bin and the account `bob`, and then refuses its rounds.
 fn start() -> (Server, Arc<Bucket>) {
@@ -49,24 +51,66 @@ fn the_bin_of_the_rounds_returns_with_the_newer_accounts() {
     Ftp::login_as(&node, "bob").expect("SIZE /board/minutes", 550);
 }
 
-#[test]
-#[ignore = "slow"]
-fn newer_files_count_more_than_the_bin() {
-    let (node, bucket) = start();
-    put(&node, &["/newer"]);
+/// Uploads a file, and waits until the bucket has its content.
+fn put_saved(node: &Server, bucket: &Bucket, path: &str) {
+    put(node, &[path]);
     poll(|| {
         bucket
-            .uploads_of("/newer")
+            .uploads_of(path)
             .iter()
             .any(|key| bucket.store.content(key).is_some())
     });
+}
+
+#[test]
+#[ignore = "slow"]
+fn later_changes_of_files_return_together_with_the_bin() {
+    let (node, bucket) = start();
+    bucket.refuse(|key, body| key.starts_with(".filegrid/state/") || body == b"unsent");
+    put_saved(&node, &bucket, "/new/a");
+    put_saved(&node, &bucket, "/new/deleted");
+    node.call("/api/delete", json!({"Filelist": ["/new/deleted"]}));
+    rename(&node, "/team/board", "/team/council");
+    node.put("/team/council/minutes", b"unsent");
     let kit = lose_after_restart(node, &bucket);
-    let restored = kit.restore(&[]);
-    let text = restored.text();
-    let is_cause = |line: &str| line.starts_with("Skipped") && line.contains("/newer");
-    assert!(text.lines().any(is_cause), "{text}");
-    let copy = kit.start(kit.restore(&["--backup", "state"]), &["--passive"]);
-    undelete(&copy, "/deleted");
-    assert_present(&copy, &["/deleted"]);
-    assert_present(&kit.start(restored, &[]), &["/team/board/minutes", "/newer"]);
+    assert!(
+        kit.check(1)
+            .contains("its history and the memory of its flows are as of")
+    );
+    let node = kit.recover();
+    poll_eq!(lost(&node), ["/team/council/minutes"]);
+    assert_eq!(node.get("/team/board/minutes").status, 404);
+    for path in ["/deleted", "/new/deleted", "/team/council/minutes"] {
+        undelete(&node, path);
+    }
+    assert_present(&node, &["/deleted", "/new/a", "/new/deleted"]);
+    let earlier = download(&node, &node.token, "/team/council/minutes");
+    assert_eq!(earlier, "/team/board/minutes");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_backup_of_the_member_stands_in_for_damaged_rounds_and_is_named_if_damaged() {
+    let (node, bucket) = start();
+    bucket.refuse(|_, _| false);
+    let (association, kit) = (node.association().to_owned(), RecoveryKit::new(&node, &bucket));
+    let older = bucket.rounds(&association);
+    put_saved(&node, &bucket, "/new");
+    wait_until_saved(&node);
+    // A change of accounts makes a backup of the member due.
+    node.add_account("eve", PASSWORD, "/team", "RO");
+    wait_until_saved(&node);
+    drop(node);
+    for round in bucket
+        .rounds(&association)
+        .iter()
+        .filter(|round| !older.contains(round))
+    {
+        bucket.store.insert(round, b"damaged").unwrap();
+    }
+    assert_present(&kit.start(kit.restore(&[]), &["--passive"]), &["/new"]);
+    let newest = bucket.store.keys(".filegrid/backups/").pop().unwrap();
+    bucket.store.insert(&newest, b"damaged").unwrap();
+    let (text, name) = (kit.check(1), newest.rsplit('/').next().unwrap());
+    assert!(text.contains(&format!("Skipped the backup {name}")), "{text}");
 }

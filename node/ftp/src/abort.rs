@@ -82,7 +82,7 @@ impl Abort {
         self.raise();
     }
 
-    /// Notes the end of the control connection. Returns true if the transfer [survives](Self::survives_loss) it.
+    /// Notes the end of the control connection. Returns true if the transfer survives it.
     ///
     /// This tells a client that does not wait for the reply from one that was killed. The times are those at
     /// which the kernel received the packets, so a busy shard does not distort them.

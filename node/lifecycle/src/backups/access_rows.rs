@@ -61,7 +61,7 @@ fn settings_of(row: Row) -> Row {
 }
 
 /// Returns the edits that turn the copies of one state into those of another.
-pub(super) fn edits(old: Option<&AssociationState>, new: &AssociationState) -> Result<Vec<Edit>, Failure> {
+pub(crate) fn edits(old: Option<&AssociationState>, new: &AssociationState) -> Result<Vec<Edit>, Failure> {
     let (association, mut edits) = (new.association().key, Vec::new());
     let old = old.into_iter().flat_map(rows_of).map(settings_of);
     let mut old: BTreeMap<_, _> = old.map(|row| (row.key(), row)).collect();

@@ -40,10 +40,9 @@ impl From<io::Error> for BackupError {
 pub(super) async fn restore(
     options: &RestoreOptions<'_>,
     secrets: &SecretBox,
-    node: Option<u64>,
     data: &Path,
 ) -> Result<RestoredData, String> {
-    let node = match node {
+    let node = match options.node {
         Some(node) => node,
         None => find_node(options.target).await?,
     };

@@ -1,110 +1,158 @@
-//! Compares the newest backup of the embedded member with the rounds.
+//! Completes the rounds from the newest backup of the embedded member.
 //!
-//! Either kind of backup may have failed while the other one went on. Only stored positions decide: a restart makes a
-//! backup later, but not better.
+//! Either kind of backup may have failed while the other one went on. Only stored positions tell which one is ahead,
+//! because a mere restart makes a backup later.
 
-use std::ops::ControlFlow;
 use std::path::Path;
-use std::sync::Arc;
 
 use filegrid_auth::SecretBox;
-use filegrid_common::registry::Registry;
+use filegrid_common::registry::{Association, Registry};
 use filegrid_meta::cluster_state::MetadataStore;
-use filegrid_store::log_of;
-use filegrid_tree::{TreePath, walk};
+use filegrid_store::kv::KvStore;
+use filegrid_store::saved_rows::{roots_of, state_ranges, take_rows};
+use filegrid_store::{Consumer, log_of};
+use filegrid_tree::{AssociationId, RowRef, View, keys};
 
+use super::ROUNDS;
 use super::member_backup::{BackupError, name_of, unpack};
-use super::rounds::SavedRegistry;
-use super::{ROUNDS, RestoreOptions, RestoredAssociation};
-use crate::backups::Failure;
-use crate::backups::cluster_backup::{Manifest, list_backups};
+use super::rounds::{RoundReader, SavedRegistry, apply_edits};
+use crate::backups::cluster_backup::{Manifest, list_backups, taken_ms};
+use crate::backups::round::{Edit, Header};
+use crate::backups::{Failure, access_rows};
+use crate::recovery::UNSEARCHED_FILE;
 
-/// Backup of the member whose accounts are at least as new as those of the rounds.
+/// Content of a backup of the member.
 pub(super) struct MemberState {
-    manifest: Manifest,
+    pub name: String,
     /// Time of the backup in Unix milliseconds.
     pub taken_ms: i64,
+    manifest: Manifest,
     store: MetadataStore,
 }
 
 impl MemberState {
-    /// Opens the newest intact backup in an empty directory. Returns `None` if the rounds have newer accounts.
+    /// Opens the newest intact backup of a node in an empty directory.
     pub(super) async fn open(
-        options: &RestoreOptions<'_>,
+        reader: &mut RoundReader<'_>,
         secrets: &SecretBox,
-        rounds: &SavedRegistry,
+        registry: &Header,
         directory: &Path,
     ) -> Result<Option<Self>, Failure> {
-        for object in list_backups(options.target, rounds.header.node)
-            .await?
-            .iter()
-            .rev()
-        {
-            let (manifest, taken_ms) = match unpack(options, secrets, object, directory).await {
-                Ok(unpacked) => unpacked,
-                Err(BackupError::Unusable(_)) => continue,
+        let backups = list_backups(reader.options.target, registry.node).await?;
+        for object in backups.iter().rev() {
+            let name = name_of(object).to_owned();
+            match unpack(reader.options, secrets, object, directory).await {
+                Ok((manifest, taken_ms)) => {
+                    let store = MetadataStore::open(&directory.join("meta/rows"))?;
+                    return Ok(Some(Self {
+                        name,
+                        taken_ms,
+                        manifest,
+                        store,
+                    }));
+                }
+                // One from before the rounds may just have a replaced secrets key. Names have whole seconds.
+                Err(BackupError::Unusable(_))
+                    if taken_ms(&object.location) < Some(registry.taken_ms - 1000) => {}
+                Err(BackupError::Unusable(cause)) => reader.skipped.push(format!("{name}: {cause}")),
                 Err(BackupError::Failed(cause)) => {
-                    let name = name_of(object);
                     return Err(
                         format!("cannot read {name}, which --backup {ROUNDS} ignores: {cause}").into(),
                     );
                 }
-            };
-            let store = MetadataStore::open(&directory.join("meta/rows"))?;
-            // Revisions fall with a restore, and start numbers do not.
-            let is_current = (manifest.start_number, store.registry().revision())
-                >= (rounds.header.start_number, rounds.registry.revision());
-            return Ok(is_current.then_some(Self {
-                manifest,
-                taken_ms,
-                store,
-            }));
+            }
         }
         Ok(None)
     }
 
-    /// Gives the rounds the accounts of this backup. Returns false if they have them.
-    pub(super) fn update(&self, rounds: &mut SavedRegistry) -> bool {
-        let registry: Arc<Registry> = self.store.registry();
-        rounds.header.start_number = self.manifest.start_number;
-        let is_newer = registry.position() != rounds.registry.position();
-        if is_newer {
+    /// Gives the rounds the registry of this backup if that is newer, and returns true then.
+    pub(super) fn update_registry(&self, rounds: &mut SavedRegistry) -> bool {
+        let (registry, start_number) = (self.store.registry(), self.manifest.start_number);
+        // Revisions fall with a restore, and start numbers do not.
+        let is_newer =
+            (start_number, registry.revision()) > (rounds.header.start_number, rounds.registry.revision());
+        rounds.header.start_number = rounds.header.start_number.max(start_number);
+        let differs = is_newer && registry.position() != rounds.registry.position();
+        if differs {
             rounds.registry = Registry::clone(&registry);
         }
-        is_newer
+        differs
     }
 
-    /// Returns what the rounds lack of an association, if that is worth more than bin and history.
-    pub(super) fn find_gap(&self, rounds: &RestoredAssociation) -> Result<Option<String>, Failure> {
-        let (Manifest { node, logs, .. }, key) = (&self.manifest, rounds.key);
-        if rounds.lacks_rounds {
-            return Ok(Some(format!("it lacks the association {key}")));
-        }
-        // Working rounds lack only the last seconds.
-        let producer = self.store.producer(*node, log_of(key, *logs));
-        if self.manifest.follows_rounds || producer.is_none_or(|producer| producer.applied <= rounds.sequence)
-        {
+    /// Writes the files of an association over those of its last round, and returns their sequence.
+    ///
+    /// Returns `None` unless rounds were lost and this backup is ahead. Working rounds lack only the last seconds, and
+    /// know the objects of the mirrors.
+    pub(super) fn update_rows(
+        &self,
+        association: &Association,
+        (round, is_damaged): (Option<&Header>, bool),
+        rows: &dyn KvStore,
+    ) -> Result<Option<u64>, Failure> {
+        let (key, manifest, registry) = (association.key, &self.manifest, self.store.registry());
+        let state = registry
+            .association_state(key)
+            .filter(|state| state.association().created_at == association.created_at);
+        let producer = self.store.producer(manifest.node, log_of(key, manifest.logs));
+        let Some((state, sequence)) = state.zip(producer.map(|producer| producer.applied)) else {
+            return Ok(None);
+        };
+        let is_behind = |round: &Header| {
+            (is_damaged || !manifest.follows_rounds)
+                && round.node == manifest.node
+                && round.start_number <= manifest.start_number
+                && round.sequence < sequence
+        };
+        if !round.is_none_or(is_behind) {
             return Ok(None);
         }
-        let mut gap = None;
-        walk(
-            &self.store.view(),
-            key,
-            &TreePath::root(),
-            None,
-            &mut |path, row| {
-                if row
-                    .version()
-                    .is_none_or(|version| version <= rounds.newest_version)
-                {
-                    return ControlFlow::Continue(());
-                }
-                gap = Some(format!(
-                    "it lacks files of the association {key} such as {path:?}, which a backup without bin and history has"
-                ));
-                ControlFlow::Break(())
-            },
-        )?;
-        Ok(gap)
+        // The mirrors adopt their objects anew. Rows without a round are those of an earlier association.
+        let outdated = state_ranges(key).filter(|(from, _)| round.is_none() || Consumer::Mirror.owns(from));
+        let mut edits: Vec<_> = outdated.map(|(prefix, _)| Edit::Clear(prefix)).collect();
+        if round.is_none() {
+            edits.extend(access_rows::edits(None, state)?);
+        }
+        let tree = self.store.view();
+        tree.get(&keys::last_event(key), &mut |event| {
+            edits.push(Edit::Put(keys::last_event(key), event.to_vec()));
+        })?;
+        apply_edits(rows, edits, false)?;
+        copy_entries(&tree, key, rows)?;
+        Ok(Some(sequence))
     }
+
+    /// Returns true if the node had not searched all targets after an earlier loss.
+    pub(super) fn has_unsearched_period(&self) -> bool {
+        self.manifest.files.contains_key(UNSEARCHED_FILE)
+    }
+}
+
+/// Makes the tree, the bin and the held versions of an association equal to those of a view.
+fn copy_entries(tree: &dyn View, association: AssociationId, rows: &dyn KvStore) -> Result<(), Failure> {
+    let (before, mut ranges) = (rows.snapshot(), vec![roots_of(association)]);
+    while let Some(mut range) = ranges.pop() {
+        let mut old = range.clone();
+        while old.0 < old.1 {
+            let mut edits = Vec::new();
+            for (key, _) in take_rows(before.as_ref(), &mut old)? {
+                if !tree.get(&key, &mut |_| {})? {
+                    edits.push(Edit::Delete(key));
+                }
+            }
+            apply_edits(rows, edits, false)?;
+        }
+        while range.0 < range.1 {
+            let mut edits = Vec::new();
+            for (key, row) in take_rows(tree, &mut range)? {
+                ranges.extend(
+                    RowRef::new(&row)?
+                        .directory()
+                        .map(|id| keys::rows_after(id, None)),
+                );
+                edits.push(Edit::Put(key, row));
+            }
+            apply_edits(rows, edits, false)?;
+        }
+    }
+    Ok(())
 }

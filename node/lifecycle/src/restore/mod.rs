@@ -39,7 +39,7 @@ use self::new_data::{NewData, check_empty};
 use self::rounds::{RoundReader, SavedRegistry};
 use crate::backups::Failure;
 
-/// Name by which an operator chooses the rounds, even if a backup of the member seems better.
+/// Name by which an operator chooses the rounds alone.
 const ROUNDS: &str = "state";
 
 /// Receives the present step of a restore, many times a second.
@@ -78,7 +78,7 @@ pub struct RestoredData {
     pub skipped: Vec<String>,
     /// `None` for a backup of the member, which does not tell where the files are.
     pub associations: Option<Vec<RestoredAssociation>>,
-    /// Sentences about targets that cannot be read.
+    /// Sentences about targets that cannot be read, and about outdated rounds.
     pub warnings: Vec<String>,
 }
 
@@ -89,14 +89,8 @@ pub struct RestoredAssociation {
     pub key: AssociationId,
     /// Its name.
     pub name: String,
-    /// Time of its last intact round in Unix milliseconds; `None` without one.
+    /// Time of its files in Unix milliseconds; `None` if no backup has them.
     pub taken_ms: Option<i64>,
-    /// Sequence of its log in that round.
-    pub sequence: u64,
-    /// Highest version of its files in that round.
-    pub newest_version: u64,
-    /// True if it has no such round, and is not merely too new for one.
-    pub lacks_rounds: bool,
     /// Number of files whose objects were seen.
     pub files: u64,
     /// Number of such files in the bin.
@@ -137,7 +131,7 @@ pub async fn restore(options: &RestoreOptions<'_>) -> Result<RestoredData, Strin
         ));
     }
     let secrets = SecretBox::open(options.secrets_key)?;
-    let (mut reader, mut node, mut restored) = (RoundReader::new(options, &secrets), options.node, None);
+    let (mut reader, mut restored) = (RoundReader::new(options, &secrets), None);
     (options.progress)(format_args!("Listing the backups"));
     if options.backup.is_none_or(|name| name == ROUNDS)
         && let Some(saved) = reader
@@ -145,15 +139,14 @@ pub async fn restore(options: &RestoreOptions<'_>) -> Result<RestoredData, Strin
             .await
             .map_err(|error| format!("cannot list the backups: {error}"))?
     {
-        node = Some(saved.header.node);
         let fresh = NewData::create(&data)?;
         let result = restore_rounds(&mut reader, saved, &secrets, &fresh).await;
-        if matches!(result, Ok(Some(_))) {
+        if result.is_ok() {
             fresh.publish(&data)?
         } else {
             fresh.remove()?
         }
-        restored = result.map_err(|error| format!("cannot restore the backup: {error}; try again"))?;
+        restored = Some(result.map_err(|error| format!("cannot restore the backup: {error}; try again"))?);
     }
     let skipped: String = reader
         .skipped
@@ -162,7 +155,7 @@ pub async fn restore(options: &RestoreOptions<'_>) -> Result<RestoredData, Strin
         .collect();
     let mut restored = match restored {
         Some(restored) => restored,
-        None => member_backup::restore(options, &secrets, node, &data)
+        None => member_backup::restore(options, &secrets, &data)
             .await
             .map_err(|error| skipped + &error)?,
     };
@@ -170,36 +163,29 @@ pub async fn restore(options: &RestoreOptions<'_>) -> Result<RestoredData, Strin
     Ok(restored)
 }
 
-/// Fills a directory from the rounds. Returns `None` if a backup of the member brings back more.
+/// Fills a directory from the rounds, and from a backup of the member where that is ahead.
 async fn restore_rounds(
     reader: &mut RoundReader<'_>,
     mut saved: SavedRegistry,
     secrets: &Arc<SecretBox>,
     fresh: &NewData,
-) -> Result<Option<RestoredData>, Failure> {
+) -> Result<RestoredData, Failure> {
     let (options, scratch) = (reader.options, fresh.directory.join("member"));
     std::fs::create_dir(&scratch)?;
     let member = match options.backup {
         Some(_) => None,
-        None => MemberState::open(options, secrets, &saved, &scratch).await?,
+        None => MemberState::open(reader, secrets, &saved.header, &scratch).await?,
     };
     let accounts_ms = member
         .as_ref()
-        .and_then(|member| member.update(&mut saved).then_some(member.taken_ms));
-    let (mut restored, manifest) = server::build(reader, saved, secrets, &fresh.directory).await?;
+        .and_then(|member| member.update_registry(&mut saved).then_some(member.taken_ms));
+    let (mut restored, manifest) =
+        server::build(reader, saved, member.as_ref(), secrets, &fresh.directory).await?;
     restored.taken_ms = accounts_ms.unwrap_or(restored.taken_ms);
-    if let Some(member) = member {
-        for association in restored.associations.iter().flatten() {
-            if let Some(gap) = member.find_gap(association)? {
-                let line = format!("{ROUNDS}: {gap}; --backup {ROUNDS} restores it all the same");
-                reader.skipped.push(line);
-                return Ok(None);
-            }
-        }
-    }
+    drop(member);
     std::fs::remove_dir_all(&scratch)?;
     fresh.write_files(&manifest, options.secrets_key)?;
-    Ok(Some(restored))
+    Ok(restored)
 }
 
 fn several_nodes(nodes: impl Iterator<Item = (u64, String)>) -> String {

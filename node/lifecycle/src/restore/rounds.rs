@@ -109,30 +109,8 @@ impl<'a> RoundReader<'a> {
         stream: Stream,
         rows: &dyn KvStore,
     ) -> Result<Option<Header>, Failure> {
-        let mut apply = |edits: Vec<Edit>, is_full: bool| {
-            let (mut batch, before) = (KvBatch::default(), rows.snapshot());
-            for edit in edits {
-                match edit {
-                    Edit::Put(key, value) => {
-                        if !is_full {
-                            keep_replaced(before.as_ref(), &key, &value, &mut batch)?;
-                        }
-                        batch.put(key, value);
-                    }
-                    Edit::Delete(key) => batch.delete(key),
-                    Edit::Clear(prefix) => {
-                        let mut range = with_prefix(prefix);
-                        while range.0 < range.1 {
-                            rows.write(std::mem::take(&mut batch))?;
-                            let old = take_rows(rows.snapshot().as_ref(), &mut range)?;
-                            old.into_iter().for_each(|(key, _)| batch.delete(key));
-                        }
-                    }
-                }
-            }
-            Ok(rows.write(batch)?)
-        };
-        self.replay(stream, &mut apply).await
+        self.replay(stream, &mut |edits, is_full| apply_edits(rows, edits, is_full))
+            .await
     }
 
     /// Passes on the newest series whose full round is intact, up to its first round that is not.
@@ -177,6 +155,31 @@ impl<'a> RoundReader<'a> {
         }
         Ok(header)
     }
+}
+
+/// Applies edits of a round to a store. Unless it is a full round, keeps the files that they replace.
+pub(super) fn apply_edits(rows: &dyn KvStore, edits: Vec<Edit>, is_full: bool) -> Result<(), Failure> {
+    let (mut batch, before) = (KvBatch::default(), rows.snapshot());
+    for edit in edits {
+        match edit {
+            Edit::Put(key, value) => {
+                if !is_full {
+                    keep_replaced(before.as_ref(), &key, &value, &mut batch)?;
+                }
+                batch.put(key, value);
+            }
+            Edit::Delete(key) => batch.delete(key),
+            Edit::Clear(prefix) => {
+                let mut range = with_prefix(prefix);
+                while range.0 < range.1 {
+                    rows.write(std::mem::take(&mut batch))?;
+                    let old = take_rows(rows.snapshot().as_ref(), &mut range)?;
+                    old.into_iter().for_each(|(key, _)| batch.delete(key));
+                }
+            }
+        }
+    }
+    Ok(rows.write(batch)?)
 }
 
 async fn fetch(target: &OpenTarget, name: RoundName) -> Result<Option<bytes::Bytes>, TargetError> {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use filegrid_auth::{RegistryCache, SecretBox};
 use filegrid_base::clock;
+use filegrid_common::calendar::rfc3339;
 use filegrid_common::registry::{Association, Home, Registry, Row, RowChange};
 use filegrid_meta::backup::{SingleServer, create_member};
 use filegrid_meta::cluster_state::Producer;
@@ -16,6 +17,7 @@ use filegrid_tree::{AssociationId, View, keys};
 
 use super::listings::Listings;
 use super::locator::Locator;
+use super::member_state::MemberState;
 use super::rounds::{RoundReader, SavedRegistry};
 use super::source::follow_source;
 use super::tree::{NewRows, TreeBuilder};
@@ -27,13 +29,12 @@ use crate::backups::round::{Header, Stream};
 use crate::history::DataHistory;
 use crate::recovery::{LostTree, row_of, unsearched_since};
 
-/// Time after its creation in which an association gets its first round.
-const FIRST_ROUND_MS: i64 = 60_000;
 /// Reason for which a resource or webhook is disabled.
 const UNFIT: &str = "settings had changed just before a restore, and may not fit the restored files";
 
 struct ServerBuilder<'a, 'o> {
     reader: &'a mut RoundReader<'o>,
+    member: Option<&'a MemberState>,
     registry: &'a Registry,
     /// Header of the registry, with the highest numbers of all rounds.
     header: Header,
@@ -43,6 +44,7 @@ struct ServerBuilder<'a, 'o> {
     listings: Listings<'o>,
     /// Time of the restore in Unix microseconds.
     now_us: u64,
+    warnings: Vec<String>,
 }
 
 /// Writes the tree and the member to `data`.
@@ -55,6 +57,7 @@ pub(super) async fn build(
         registry,
         files,
     }: SavedRegistry,
+    member: Option<&MemberState>,
     secrets: &Arc<SecretBox>,
     data: &Path,
 ) -> Result<(RestoredData, Manifest), Failure> {
@@ -71,16 +74,17 @@ pub(super) async fn build(
         header.target,
         source.is_some_and(|target| target.reserved_for().is_none()),
     );
-    let mut warnings =
-        Vec::from_iter(follow_source(options, (&targets, secrets), &mut registry, &header).await?);
+    let warnings = Vec::from_iter(follow_source(options, (&targets, secrets), &mut registry, &header).await?);
     let mut builder = ServerBuilder {
         reader,
+        member,
         registry: &registry,
         header,
         saved: FjallStore::open(&scratch.join("tree"))?,
         rows: NewRows::create(data)?,
         listings: Listings::new(options, targets, source),
         now_us: clock::now_us(),
+        warnings,
     };
     let mut associations = Vec::new();
     for association in registry
@@ -105,6 +109,7 @@ pub(super) async fn build(
         rows,
         listings,
         now_us,
+        mut warnings,
         ..
     } = builder;
     warnings.extend(
@@ -239,27 +244,17 @@ impl ServerBuilder<'_, '_> {
         &mut self,
         association: &Association,
     ) -> Result<RestoredAssociation, Failure> {
-        let (key, skipped_count) = (association.key, self.reader.skipped.len());
-        let header = self
-            .reader
-            .read_rows(Stream::Association(key), &self.saved)
-            .await?;
-        let header = header.filter(|header| header.created_at == association.created_at);
-        let is_new = association
-            .created_at
-            .is_some_and(|at| self.header.taken_ms - at < FIRST_ROUND_MS);
+        let key = association.key;
         let mut report = RestoredAssociation {
             key,
             name: association.name.clone(),
-            taken_ms: header.as_ref().map(|header| header.taken_ms),
-            lacks_rounds: header.is_none() && (!is_new || self.reader.skipped.len() > skipped_count),
             ..RestoredAssociation::default()
         };
+        let header = self.read_association(association, &mut report).await?;
         let Some(header) = header else {
             self.note_loss(key, DataHistory::default(), 0, 0)?;
             return Ok(report);
         };
-        report.sequence = header.sequence;
         self.header.sequence = self.header.sequence.max(header.sequence);
         self.header.start_number = self.header.start_number.max(header.start_number);
         self.copy_state(key, |key| !Consumer::Mirror.owns(key) && !is_upload_key(key))?;
@@ -285,6 +280,44 @@ impl ServerBuilder<'_, '_> {
             self.copy_state(key, is_upload_key)?;
         }
         Ok(report)
+    }
+
+    /// Reads the last saved rows of an association.
+    ///
+    /// The header has the time up to which they know everything.
+    async fn read_association(
+        &mut self,
+        association: &Association,
+        report: &mut RestoredAssociation,
+    ) -> Result<Option<Header>, Failure> {
+        let (key, skipped_count) = (association.key, self.reader.skipped.len());
+        let round = self
+            .reader
+            .read_rows(Stream::Association(key), &self.saved)
+            .await?;
+        let round = round.filter(|round| round.created_at == association.created_at);
+        report.taken_ms = round.as_ref().map(|round| round.taken_ms);
+        let found = (round.as_ref(), self.reader.skipped.len() > skipped_count);
+        let Some(member) = self.member else {
+            return Ok(round);
+        };
+        let Some(sequence) = member.update_rows(association, found, &self.saved)? else {
+            return Ok(round);
+        };
+        let rest = report.taken_ms.replace(member.taken_ms).map_or_else(
+            || "lost".to_owned(),
+            |round_ms| format!("as of {}", rfc3339(round_ms)),
+        );
+        self.warnings.push(format!(
+            "The files of the association {key} are from {}; its history and the memory of its flows are {rest}",
+            member.name
+        ));
+        let mut header = round.unwrap_or_default();
+        header.sequence = sequence;
+        if member.has_unsearched_period() {
+            header.taken_ms = 0;
+        }
+        Ok(Some(header))
     }
 
     /// Takes over some kinds of the rows with the history of an association and the state of its jobs.

@@ -281,7 +281,6 @@ impl TreeBuilder<'_, '_> {
     /// Returns false if the node cannot have the file.
     async fn point_at_object(&mut self, file: &mut FileRow, path: &str, area: Area) -> Result<bool, Failure> {
         let (report, is_in_tree) = (&mut *self.report, area == Area::Tree);
-        report.newest_version = report.newest_version.max(file.version);
         (self.progress)(format_args!(
             "Found the objects of {} files of {}",
             report.files, report.key
