@@ -6,15 +6,16 @@ use filegrid_harness::ftp::{Ftp, PASSWORD};
 use filegrid_harness::{Server, poll, poll_eq};
 use serde_json::json;
 
-use super::bucket::Bucket;
-use super::kit::RecoveryKit;
+use super::bucket::{Bucket, Saved};
+use super::kit::{RecoveryKit, SETTINGS};
 use super::requests::{
-    assert_present, download, get, lost, protect, put, rename, send, undelete, wait_until_saved,
+    archive, assert_present, create, download, entries, get, lost, protect, put, rename, send, undelete,
+    wait_until_saved,
 };
 
 /// Starts a protected server with a file in its bin and the account `bob`, and then refuses its rounds.
 fn start() -> (Server, Arc<Bucket>) {
-    let (bucket, mut node) = (Bucket::start(), Server::start());
+    let (bucket, mut node) = (Bucket::start(), Server::start_with(&SETTINGS));
     node.allow_log("backup");
     put(&node, &["/team/board/minutes", "/deleted"]);
     node.add_account("bob", PASSWORD, "/team", "RO");
@@ -86,6 +87,22 @@ fn later_changes_of_files_return_together_with_the_bin() {
     assert_present(&node, &["/deleted", "/new/a", "/new/deleted"]);
     let earlier = download(&node, &node.token, "/team/council/minutes");
     assert_eq!(earlier, "/team/board/minutes");
+}
+
+#[test]
+#[ignore = "slow"]
+fn archived_files_do_not_return_to_the_paths_that_they_have_left() {
+    let ((node, bucket), cold) = (start(), Bucket::start());
+    cold.refuse(|key, _| Saved::by(key).is_some());
+    put(&node, &["/old/moved", "/old/deleted"]);
+    archive(&node, "/old", &create(&node, "/targets", &cold.target()));
+    rename(&node, "/old/moved", "/moved");
+    node.call("/api/delete", json!({"Filelist": ["/old/deleted"]}));
+    let node = lose_after_restart(node, &bucket).recover();
+    // The search has ended then.
+    node.wait_for_log("this node had lost all files");
+    assert_eq!(entries(&node, "/old").len(), 0);
+    assert_eq!(download(&node, &node.token, "/moved"), "/old/moved");
 }
 
 #[test]

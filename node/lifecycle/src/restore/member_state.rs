@@ -79,7 +79,7 @@ impl MemberState {
         differs
     }
 
-    /// Writes the files of an association over those of its last round, and returns their sequence.
+    /// Writes the files of an association over those of its last round, and returns their header.
     ///
     /// Returns `None` unless rounds were lost and this backup is ahead. Working rounds lack only the last seconds, and
     /// know the objects of the mirrors.
@@ -88,20 +88,20 @@ impl MemberState {
         association: &Association,
         (round, is_damaged): (Option<&Header>, bool),
         rows: &dyn KvStore,
-    ) -> Result<Option<u64>, Failure> {
+    ) -> Result<Option<Header>, Failure> {
         let (key, manifest, registry) = (association.key, &self.manifest, self.store.registry());
         let state = registry
             .association_state(key)
             .filter(|state| state.association().created_at == association.created_at);
         let producer = self.store.producer(manifest.node, log_of(key, manifest.logs));
-        let Some((state, sequence)) = state.zip(producer.map(|producer| producer.applied)) else {
+        let Some((state, producer)) = state.zip(producer) else {
             return Ok(None);
         };
         let is_behind = |round: &Header| {
             (is_damaged || !manifest.follows_rounds)
                 && round.node == manifest.node
                 && round.start_number <= manifest.start_number
-                && round.sequence < sequence
+                && round.sequence < producer.applied
         };
         if !round.is_none_or(is_behind) {
             return Ok(None);
@@ -118,12 +118,13 @@ impl MemberState {
         })?;
         apply_edits(rows, edits, false)?;
         copy_entries(&tree, key, rows)?;
-        Ok(Some(sequence))
-    }
-
-    /// Returns true if the node had not searched all targets after an earlier loss.
-    pub(super) fn has_unsearched_period(&self) -> bool {
-        self.manifest.files.contains_key(UNSEARCHED_FILE)
+        // The node had not searched all targets after an earlier loss.
+        let is_incomplete = manifest.files.contains_key(UNSEARCHED_FILE);
+        Ok(Some(Header {
+            sequence: producer.applied,
+            taken_ms: if is_incomplete { 0 } else { producer.as_of_ms },
+            ..round.cloned().unwrap_or_default()
+        }))
     }
 }
 

@@ -301,7 +301,7 @@ impl ServerBuilder<'_, '_> {
         let Some(member) = self.member else {
             return Ok(round);
         };
-        let Some(sequence) = member.update_rows(association, found, &self.saved)? else {
+        let Some(header) = member.update_rows(association, found, &self.saved)? else {
             return Ok(round);
         };
         let rest = report.taken_ms.replace(member.taken_ms).map_or_else(
@@ -312,11 +312,6 @@ impl ServerBuilder<'_, '_> {
             "The files of the association {key} are from {}; its history and the memory of its flows are {rest}",
             member.name
         ));
-        let mut header = round.unwrap_or_default();
-        header.sequence = sequence;
-        if member.has_unsearched_period() {
-            header.taken_ms = 0;
-        }
         Ok(Some(header))
     }
 
