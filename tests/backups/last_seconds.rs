@@ -42,6 +42,27 @@ fn files_that_a_bucket_mirror_has_renamed_after_the_last_round_return_once() {
     assert_renamed_files_return_once("bucket", 60);
 }
 
+/// Unlike rounds, a backup of the member does not tell the mirror which objects it had written.
+#[test]
+#[ignore = "slow"]
+fn a_file_that_a_bucket_mirror_has_renamed_after_a_backup_of_the_member_returns_once() {
+    let bucket = Bucket::start();
+    let (node, _) = mirrored_node(&bucket, &["/bucket/old", "/bucket/unmoved"], &["bucket"]);
+    wait_until_saved(&node);
+    bucket.refuse(|key, _| Saved::by(key).is_some());
+    rename(&node, "/bucket/old", "/bucket/new");
+    poll(|| bucket.store.content("bucket/old").is_none() && bucket.store.content("bucket/new").is_some());
+    let kit = RecoveryKit::new(&node, &bucket);
+    drop(node);
+    bucket.refuse(|_, _| false);
+    bucket.remove_all(".filegrid/state/");
+
+    let node = kit.recover();
+    assert_eq!(download(&node, &node.token, "/bucket/new"), "/bucket/old");
+    poll_eq!(node.tree(), ["/", "/bucket", "/bucket/new", "/bucket/unmoved"]);
+    poll_eq!(lost(&node), [""; 0]);
+}
+
 /// Returns its route.
 fn refresh_bucket_mirror(node: &Server) -> String {
     let mirrors = items(node, "/mirrors");

@@ -54,16 +54,23 @@ impl MetadataClient {
         self.query(|session| async move { session.backend().tree_rows(request).await })
     }
 
-    /// Returns the last state of an association's tree that the cluster has received, if it has one.
+    /// Returns the last state of an association's tree that the cluster has received from its log.
     ///
     /// # Errors
     ///
     /// Returns [`Error::Unavailable`] if no member can be reached.
-    pub async fn last_shipped(&self, association: AssociationId) -> Result<Option<LastShipped>, Error> {
+    pub async fn last_shipped(
+        &self,
+        association: AssociationId,
+        log: u8,
+    ) -> Result<Option<LastShipped>, Error> {
         let page = self.list_one(association, "/".to_owned()).await?;
+        // A page has the oldest time of all logs, and an idle log sends none to an embedded member.
+        let own = self.store.get().and_then(|store| store.producer(self.node, log));
+        let as_of_ms = own.map(|producer| producer.as_of_ms).or(page.as_of_ms);
         Ok(page.found.then(|| LastShipped {
             event: page.last_event.unwrap_or(0),
-            as_of_ms: page.as_of_ms.unwrap_or(0),
+            as_of_ms: as_of_ms.unwrap_or(0),
         }))
     }
 

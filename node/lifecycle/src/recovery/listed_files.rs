@@ -254,7 +254,16 @@ impl TreeRecovery<'_> {
         }
         match self.find_missing(source, &candidate.key, &object).await {
             Some((path, row)) => {
-                let file = file_with(path, &row, Some(location));
+                // A bucket mirror adopts each object under its name, so the old path would double a moved file.
+                let is_moved = source.is_bucket()
+                    && may_take
+                    && candidate.row.is_none()
+                    && self.age(source).is_later(&object, None)
+                    && !self.is_blocked(&candidate.path);
+                let file = file_with(if is_moved { candidate.path } else { path }, &row, Some(location));
+                if is_moved {
+                    self.note_later(&file, &object);
+                }
                 (Some(file), Some((row.size, row.version)))
             }
             None => (None, None),

@@ -20,7 +20,7 @@ use filegrid_common::calendar::DAY_MS;
 use filegrid_common::registry::Registry;
 use filegrid_meta::node_api::TreeRowsRequest;
 use filegrid_store::kv::{KvBatch, KvStore};
-use filegrid_store::{Committer, Consumer, StoreError, Submission, forgotten_uses_row};
+use filegrid_store::{Committer, Consumer, StoreError, Submission, forgotten_uses_row, log_of};
 use filegrid_tree::{AssociationId, Command, Protocol, RecoveredDirectory, Row, TreePath, View, lookup};
 use serde::{Deserialize, Serialize};
 
@@ -142,7 +142,10 @@ pub async fn continue_lost_logs(
     let mut lost = KvBatch::default();
     for association in cluster.associations() {
         let restored = lost_tree(rows.snapshot().as_ref(), association)?;
-        let tree = match (restored, cluster.last_shipped(association).await?) {
+        let last = cluster
+            .last_shipped(association, log_of(association, logs))
+            .await?;
+        let tree = match (restored, last) {
             // The restore has known the time of each association.
             (Some(restored), _) => LostTree {
                 lost_at_ms: clock::now_ms(),
