@@ -100,9 +100,7 @@ fn one_command_restores_a_cluster_whose_machines_are_all_lost() {
     let kit = RecoveryKit::with_key(node, &bucket, Path::new(&cluster.member.secrets_key()));
     drop(cluster);
     bucket.refuse(|_, _| false);
-    for key in partner.store.keys("") {
-        partner.store.remove(&key).unwrap();
-    }
+    partner.remove_all("");
 
     let restored = kit.restore(&[]);
     assert!(restored.text().contains("/refused"), "{}", restored.text());
