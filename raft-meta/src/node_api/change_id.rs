@@ -5,6 +5,9 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+/// Error text of a request that has waited in vain for a change.
+pub const CHANGE_NOT_APPLIED: &str = "the cluster has not applied a required change yet; retry later";
+
 /// ID of a change: node, log, and sequence in the log.
 ///
 /// # Layout

@@ -20,7 +20,7 @@ mod tests;
 mod tree_pages;
 mod tree_rows;
 
-pub use self::change_id::{BadChangeId, ChangeId};
+pub use self::change_id::{BadChangeId, CHANGE_NOT_APPLIED, ChangeId};
 pub use self::groups::{
     CatchUp, Improvement, Layout, LearnerTimes, NodeReport, Obstacle, Overlap, Overview, READ_OVERVIEW,
     ReplicaReport, ServedGroup, SharedDomain, Site, StoredCopy, member_without_groups,

@@ -15,9 +15,9 @@ use uuid::Uuid;
 
 use super::login_throttle::Board;
 use super::{
-    COMPARE, ChangeId, CompareRequest, Digest, LIST, LOGIN_REPORTS, LOST, ListRequest, LoginReports,
-    NODE_LIST, REGISTRY, ROWS, RegistryItem, RowsPage, TREE_ROWS, TreePage, TreeRowsRequest, read_position,
-    write_digests,
+    CHANGE_NOT_APPLIED, COMPARE, ChangeId, CompareRequest, Digest, LIST, LOGIN_REPORTS, LOST, ListRequest,
+    LoginReports, NODE_LIST, REGISTRY, ROWS, RegistryItem, RowsPage, TREE_ROWS, TreePage, TreeRowsRequest,
+    read_position, write_digests,
 };
 use crate::blocking::blocking;
 use crate::cluster_state::{LostPage, MetadataStore, RegistryDelta, StoreCommand, TreeView};
@@ -80,8 +80,7 @@ impl NodeService {
                 more.map_err(|error| RpcError::NotNow(format!("cannot wait for change {missing}: {error}")))?;
             }
         };
-        let late =
-            |_| RpcError::NotNow("the cluster has not applied a required change yet; retry later".to_owned());
+        let late = |_| RpcError::NotNow(CHANGE_NOT_APPLIED.to_owned());
         tokio::time::timeout(patience, all).await.map_err(late)?
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use filegrid_base::error::Error;
 use filegrid_base::{clock, uring};
 use filegrid_meta::cluster_state::{MetadataStore, TreeView};
-use filegrid_meta::node_api::{ChangeId, ListRequest, TreePage};
+use filegrid_meta::node_api::{CHANGE_NOT_APPLIED, ChangeId, ListRequest, TreePage};
 use filegrid_store::ShipProgress;
 use filegrid_tree::{AssociationId, TreePath};
 use futures::future::select;
@@ -49,9 +49,7 @@ impl MetadataClient {
             && let Some(progress) = self.progress(change.log)
             && !is_shipped_in_time(&progress, change.sequence, LIST_AFTER_TIMEOUT_MS).await
         {
-            return Err(unavailable(
-                "the cluster has not applied a required change yet; retry later",
-            ));
+            return Err(unavailable(CHANGE_NOT_APPLIED));
         }
         let (own, own_lag_ms) = self.own(log).await;
         let shows: Vec<_> = own.into_iter().chain(after).collect();
