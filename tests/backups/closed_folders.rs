@@ -245,3 +245,37 @@ fn an_account_that_was_given_an_emptied_directory_is_disabled() {
     assert_hidden(&node, "/project/hr/salaries", SECRET);
     assert_eq!(get(&node, "/ftpaccounts/id/2")["enabled"], false);
 }
+
+#[test]
+#[ignore = "slow"]
+fn an_account_that_has_only_logged_in_stays_enabled() {
+    let office = Office::start(None);
+    let (node, bucket) = (&office.node, &office.bucket);
+    bucket.refuse(|_, _| false);
+    send(
+        node,
+        "PATCH",
+        "/ftpaccounts",
+        &json!({"Id": 1, "SelfService": true}),
+    );
+    let login = node.json(
+        "",
+        "/apiaccess/login",
+        &json!({"username": "bob", "password": PASSWORD}),
+    );
+    let own = login.json()["token"].take();
+    let created = node.json(own.as_str().unwrap(), "/me/passwords", &json!({"name": "laptop"}));
+    poll(|| get(node, "/ftpaccounts/id/1")["lastLoginAt"].is_i64());
+    wait_until_saved(node);
+
+    bucket.refuse(|key, _| matches!(Saved::by(key), Some(Saved::Files | Saved::Member)));
+    let rounds = bucket.registry_rounds();
+    assert!(Ftp::connect(node).try_password("bob", created.json()["password"].as_str().unwrap()));
+    let Office {
+        node,
+        bucket: _bucket,
+    } = office.lose_when(|bucket| bucket.registry_rounds() > rounds);
+    let passwords = get(&node, "/ftpaccounts/id/1/passwords");
+    assert!(passwords["items"][0]["lastUsedAt"].is_i64(), "{passwords}");
+    assert_eq!(get(&node, "/ftpaccounts/id/1")["enabled"], true);
+}

@@ -1,6 +1,7 @@
 //! Black-box tests of the logins of people, and of the rights that they can be given.
 
 mod certificates;
+mod configurations;
 mod control;
 mod first_run;
 mod folders;

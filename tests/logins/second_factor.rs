@@ -6,7 +6,7 @@ use filegrid_harness::totp::code;
 use super::*;
 
 /// Sets up a second factor, and returns its secret and the recovery codes.
-fn enrol(server: &Server) -> (String, Vec<String>) {
+pub(super) fn enrol(server: &Server) -> (String, Vec<String>) {
     let own = token(server, PASSWORD);
     let begun = expect(200, server.ask(&own, "POST", "/me/totp", NONE));
     let secret = text(&begun["secret"]);

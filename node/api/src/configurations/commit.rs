@@ -220,8 +220,9 @@ fn id_json(id: Option<ObjectId>) -> Value {
     }
 }
 
-/// Returns a row without the texts that a new secrets key changes, and without a password link.
-fn comparable(mut row: Row) -> Row {
+/// Returns a row without what a login or a new secrets key changes, and without a password link.
+fn comparable(row: Row) -> Row {
+    let mut row = row.without_logins();
     row.sealed_texts().into_iter().for_each(String::clear);
     if let Row::Account(account) = &mut row {
         // Any stranger can store one by asking for a reset.

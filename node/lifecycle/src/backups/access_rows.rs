@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
-use filegrid_common::registry::{Account, AssociationState, Registry, Resource, ResourceKind, Row, decode};
+use filegrid_common::registry::{AssociationState, Registry, Resource, ResourceKind, Row, decode};
 use filegrid_files::KeptPath;
 use filegrid_store::saved_rows::with_prefix;
 use filegrid_tree::{AssociationId, View};
@@ -49,23 +49,12 @@ fn rows_of(state: &AssociationState) -> impl Iterator<Item = Row> {
     users.chain(accounts).chain(webhooks).chain(resources)
 }
 
-/// Returns a row without what its mere use changes.
-fn settings_of(row: Row) -> Row {
-    match row {
-        Row::Account(account) => Row::Account(Account {
-            last_login_at: None,
-            ..account
-        }),
-        other => other,
-    }
-}
-
 /// Returns the edits that turn the copies of one state into those of another.
 pub(crate) fn edits(old: Option<&AssociationState>, new: &AssociationState) -> Result<Vec<Edit>, Failure> {
     let (association, mut edits) = (new.association().key, Vec::new());
-    let old = old.into_iter().flat_map(rows_of).map(settings_of);
+    let old = old.into_iter().flat_map(rows_of).map(Row::without_logins);
     let mut old: BTreeMap<_, _> = old.map(|row| (row.key(), row)).collect();
-    for row in rows_of(new).map(settings_of) {
+    for row in rows_of(new).map(Row::without_logins) {
         if old.remove(&row.key()).as_ref() != Some(&row) {
             edits.push(Edit::Put(key_of(association, &row)?, serde_json::to_vec(&row)?));
         }
@@ -89,12 +78,12 @@ pub(crate) fn unfit_rows(
     };
     let ((from, to), mut copies) = (with_prefix(prefix_of(association)), Vec::new());
     saved.scan(&from, &to, &mut |_, json| {
-        copies.push(decode::row(json).map(|row| (row.key(), row)));
+        copies.push(decode::row(json).map(|row| (row.key(), row.without_logins())));
         ControlFlow::Continue(())
     })?;
     let mut unpaired = copies.into_iter().collect::<Result<BTreeMap<_, _>, _>>()?;
     let (changed, same): (Vec<_>, Vec<_>) =
-        rows_of(state).partition(|row| unpaired.remove(&row.key()) != Some(settings_of(row.clone())));
+        rows_of(state).partition(|row| unpaired.remove(&row.key()) != Some(row.clone().without_logins()));
     let ids: BTreeSet<_> = changed.iter().filter_map(resource_of).map(|one| one.id).collect();
     let uses_changed =
         |row: &Row| resource_of(row).is_some_and(|one| one.uses.iter().any(|id| ids.contains(id)));

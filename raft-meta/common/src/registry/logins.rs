@@ -4,8 +4,8 @@ use filegrid_tree::AssociationId;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::Scopes;
 use super::limits::is_default;
+use super::{Row, Scopes};
 
 /// Part of an account that version 0.2.0 does not know.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -143,6 +143,29 @@ pub struct NotedLogin {
     pub app_password: Option<Uuid>,
     /// Time in Unix milliseconds.
     pub at: i64,
+}
+
+impl Row {
+    /// Returns the row without what a login changes, so that only other settings make two rows differ.
+    #[must_use]
+    pub fn without_logins(mut self) -> Self {
+        let Self::Account(account) = &mut self else {
+            return self;
+        };
+        account.last_login_at = None;
+        // A login replaces an imported hash, and uses codes up. A new password or factor also changes `version`.
+        account.password_hash = None;
+        if let Some(totp) = &mut account.logins.totp {
+            (totp.last_step, totp.recovery_hashes) = (0, Vec::new());
+        }
+        for password in &mut account.logins.app_passwords {
+            password.last_used_at = None;
+        }
+        if let Some(person) = &mut account.logins.identity {
+            person.confirmed_at = person.confirmed_at.and(Some(0));
+        }
+        self
+    }
 }
 
 /// Person at a provider of single sign-on.
