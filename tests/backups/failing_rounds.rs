@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use filegrid_harness::ftp::{Ftp, PASSWORD};
-use filegrid_harness::{Server, poll, poll_eq};
+use filegrid_harness::{Patience, Server, poll, poll_eq};
 use serde_json::json;
 
 use super::bucket::{Bucket, Saved};
 use super::kit::{RecoveryKit, SETTINGS};
 use super::requests::{
-    archive, assert_present, create, download, entries, get, lost, protect, put, rename, send, undelete,
-    wait_until_saved,
+    archive, assert_present, create, download, entries, get, items, lost, protect, put, rename, send,
+    undelete, wait_until_saved,
 };
 
 /// Starts a protected server with a file in its bin and the account `bob`, and then refuses its rounds.
@@ -130,4 +130,61 @@ fn a_backup_of_the_member_stands_in_for_damaged_rounds_and_is_named_if_damaged()
     bucket.store.insert(&newest, b"damaged").unwrap();
     let (text, name) = (kit.check(1), newest.rsplit('/').next().unwrap());
     assert!(text.contains(&format!("Skipped the backup {name}")), "{text}");
+}
+
+/// Returns the keys of one kind of backup.
+fn saved_keys(bucket: &Bucket, kind: Saved) -> Vec<String> {
+    let mut keys = bucket.store.keys(".filegrid/");
+    keys.retain(|key| Saved::by(key) == Some(kind));
+    keys
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_rounds_of_the_files_return_without_any_round_of_the_accounts() {
+    let (node, bucket) = start();
+    bucket.refuse(|key, _| Saved::by(key) == Some(Saved::Member));
+    let closed = json!({"Id": 1, "Folders": [{"name": "board", "rights": []}]});
+    send(&node, "PATCH", "/ftpaccounts", &closed);
+    put_saved(&node, &bucket, "/team/board/later");
+    let kit = RecoveryKit::new(&node, &bucket);
+    Patience::CLUSTER.poll(|| match kit.restore(&["--backup=state"]).text() {
+        text if text.contains("2 files, and 1 in the bin") => Ok(()),
+        text => Err(text),
+    });
+    bucket.refuse(|_, _| true);
+    drop(node);
+
+    let assert_restored = |skipped_count: usize| {
+        let restored = kit.restore(&[]);
+        let text = restored.text();
+        assert!(text.contains("No round of the accounts is intact"), "{text}");
+        assert_eq!(
+            text.matches("Skipped the backup").count(),
+            skipped_count,
+            "{text}"
+        );
+        assert!(!text.contains("cannot read this bucket"), "{text}");
+        let node = kit.start(restored, &["--passive"]);
+        assert_present(&node, &["/team/board/minutes", "/team/board/later"]);
+        assert_eq!(items(&node, "/bin").len(), 1);
+        // The backup has the account from before its folder was closed.
+        assert_eq!(get(&node, "/ftpaccounts/id/1")["enabled"], false);
+    };
+    let mut rounds = saved_keys(&bucket, Saved::Registry);
+    rounds.retain(|key| key.ends_with("/00000000"));
+    for round in &rounds {
+        bucket.store.insert(round, b"damaged").unwrap();
+    }
+    assert_restored(rounds.len());
+    for round in saved_keys(&bucket, Saved::Registry) {
+        bucket.remove_all(&round);
+    }
+    assert_restored(0);
+
+    for round in saved_keys(&bucket, Saved::Files) {
+        bucket.store.insert(&round, b"damaged").unwrap();
+    }
+    bucket.refuse(|_, _| false);
+    assert_present(&kit.recover(), &["/team/board/minutes"]);
 }

@@ -36,16 +36,13 @@ impl From<io::Error> for BackupError {
     }
 }
 
-/// Creates `data` from the named or the newest intact backup of a node, or of the only one.
+/// Creates `data` from the named or the newest intact backup of a node.
 pub(super) async fn restore(
     options: &RestoreOptions<'_>,
     secrets: &SecretBox,
+    node: u64,
     data: &Path,
 ) -> Result<RestoredData, String> {
-    let node = match options.node {
-        Some(node) => node,
-        None => find_node(options.target).await?,
-    };
     let backups = list_backups(options.target, node).await;
     let mut backups = backups.map_err(|error| format!("cannot list the backups: {error}"))?;
     if backups.is_empty() {
@@ -97,7 +94,7 @@ fn list_names(backups: &[ObjectMeta]) -> String {
 }
 
 /// Returns the only node that has backups at a target.
-async fn find_node(target: &OpenTarget) -> Result<u64, String> {
+pub(super) async fn find_node(target: &OpenTarget) -> Result<u64, String> {
     let failed = |error: TargetError| format!("cannot list the backups: {error}");
     let directory = ObjectPath::parse(DIRECTORY).map_err(|error| error.to_string())?;
     let objects = target.store.list(Some(&directory)).try_collect::<Vec<_>>();

@@ -17,7 +17,7 @@ use super::ROUNDS;
 use super::member_backup::{BackupError, name_of, unpack};
 use super::rounds::{RoundReader, SavedRegistry, apply_edits};
 use crate::backups::cluster_backup::{Manifest, list_backups, taken_ms};
-use crate::backups::round::{Edit, Header};
+use crate::backups::round::{Edit, Header, Stream};
 use crate::backups::{Failure, access_rows};
 use crate::recovery::UNSEARCHED_FILE;
 
@@ -32,13 +32,15 @@ pub(super) struct MemberState {
 
 impl MemberState {
     /// Opens the newest intact backup of a node in an empty directory.
+    ///
+    /// `rounds_ms` is the time of the node's registry in the rounds, if they have one.
     pub(super) async fn open(
         reader: &mut RoundReader<'_>,
         secrets: &SecretBox,
-        registry: &Header,
+        (node, rounds_ms): (u64, Option<i64>),
         directory: &Path,
     ) -> Result<Option<Self>, Failure> {
-        let backups = list_backups(reader.options.target, registry.node).await?;
+        let backups = list_backups(reader.options.target, node).await?;
         for object in backups.iter().rev() {
             let name = name_of(object).to_owned();
             match unpack(reader.options, secrets, object, directory).await {
@@ -53,7 +55,7 @@ impl MemberState {
                 }
                 // One from before the rounds may just have a replaced secrets key. Names have whole seconds.
                 Err(BackupError::Unusable(_))
-                    if taken_ms(&object.location) < Some(registry.taken_ms - 1000) => {}
+                    if taken_ms(&object.location) < rounds_ms.map(|at_ms| at_ms - 1000) => {}
                 Err(BackupError::Unusable(cause)) => reader.skipped.push(format!("{name}: {cause}")),
                 Err(BackupError::Failed(cause)) => {
                     return Err(
@@ -61,6 +63,37 @@ impl MemberState {
                     );
                 }
             }
+        }
+        Ok(None)
+    }
+
+    /// Returns the registry of this backup in place of that of the rounds; `None` if none of its files have a round.
+    pub(super) async fn as_registry(
+        &self,
+        reader: &mut RoundReader<'_>,
+    ) -> Result<Option<SavedRegistry>, Failure> {
+        let (manifest, registry) = (&self.manifest, self.store.registry());
+        for state in registry.associations() {
+            let stream = Stream::Association(state.association().key);
+            let Some(round) = reader.read_header(stream).await? else {
+                continue;
+            };
+            let mut files = manifest.files.clone();
+            // The rounds have that period for each association.
+            files.remove(UNSEARCHED_FILE);
+            return Ok(Some(SavedRegistry {
+                header: Header {
+                    taken_ms: self.taken_ms,
+                    target: round.target,
+                    node: manifest.node,
+                    logs: manifest.logs,
+                    start_number: manifest.start_number,
+                    ..Header::default()
+                },
+                stream,
+                registry: Registry::clone(&registry),
+                files,
+            }));
         }
         Ok(None)
     }

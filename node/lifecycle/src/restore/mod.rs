@@ -131,61 +131,89 @@ pub async fn restore(options: &RestoreOptions<'_>) -> Result<RestoredData, Strin
         ));
     }
     let secrets = SecretBox::open(options.secrets_key)?;
-    let (mut reader, mut restored) = (RoundReader::new(options, &secrets), None);
+    let (mut reader, mut saved, mut restored) = (RoundReader::new(options, &secrets), None, None);
     (options.progress)(format_args!("Listing the backups"));
-    if options.backup.is_none_or(|name| name == ROUNDS)
-        && let Some(saved) = reader
-            .find_registry()
-            .await
-            .map_err(|error| format!("cannot list the backups: {error}"))?
-    {
-        let fresh = NewData::create(&data)?;
-        let result = restore_rounds(&mut reader, saved, &secrets, &fresh).await;
-        if result.is_ok() {
-            fresh.publish(&data)?
-        } else {
-            fresh.remove()?
-        }
-        restored = Some(result.map_err(|error| format!("cannot restore the backup: {error}; try again"))?);
+    if options.backup.is_none_or(|name| name == ROUNDS) {
+        let found = reader.find_registry().await;
+        saved = found.map_err(|error| format!("cannot list the backups: {error}"))?;
     }
     let skipped: String = reader
         .skipped
         .iter()
         .flat_map(|line| ["skipped ", line, "\n"])
         .collect();
+    let after_skipped = |error: String| format!("{skipped}{error}");
+    let node = match saved.as_ref().map(|saved| saved.header.node).or(options.node) {
+        Some(node) => node,
+        None => member_backup::find_node(options.target)
+            .await
+            .map_err(after_skipped)?,
+    };
+    if saved.is_some() || (options.backup.is_none() && reader.has_files) {
+        let fresh = NewData::create(&data)?;
+        let result = restore_rounds(&mut reader, (node, saved), &secrets, &fresh).await;
+        if matches!(result, Ok(Some(_))) {
+            fresh.publish(&data)?
+        } else {
+            fresh.remove()?
+        }
+        restored = result.map_err(|error| format!("cannot restore the backup: {error}; try again"))?;
+    }
     let mut restored = match restored {
         Some(restored) => restored,
-        None => member_backup::restore(options, &secrets, &data)
+        None => member_backup::restore(options, &secrets, node, &data)
             .await
-            .map_err(|error| skipped + &error)?,
+            .map_err(after_skipped)?,
     };
     restored.skipped.splice(..0, reader.skipped);
     Ok(restored)
 }
 
 /// Fills a directory from the rounds, and from a backup of the member where that is ahead.
+///
+/// Returns `None` if no round is of use.
 async fn restore_rounds(
     reader: &mut RoundReader<'_>,
-    mut saved: SavedRegistry,
+    (node, saved): (u64, Option<SavedRegistry>),
     secrets: &Arc<SecretBox>,
     fresh: &NewData,
-) -> Result<RestoredData, Failure> {
+) -> Result<Option<RestoredData>, Failure> {
     let (options, scratch) = (reader.options, fresh.directory.join("member"));
     std::fs::create_dir(&scratch)?;
+    let (skipped_count, rounds_ms) = (
+        reader.skipped.len(),
+        saved.as_ref().map(|saved| saved.header.taken_ms),
+    );
     let member = match options.backup {
         Some(_) => None,
-        None => MemberState::open(reader, secrets, &saved.header, &scratch).await?,
+        None => MemberState::open(reader, secrets, (node, rounds_ms), &scratch).await?,
+    };
+    let (saved, warning) = match (saved, &member) {
+        (None, Some(member)) => (
+            member.as_registry(reader).await?,
+            Some(format!(
+                "No round of the accounts is intact, so they are from {}",
+                member.name
+            )),
+        ),
+        (saved, _) => (saved, None),
+    };
+    let Some(mut saved) = saved else {
+        // The restore without rounds names the same backups.
+        reader.skipped.truncate(skipped_count);
+        return Ok(None);
     };
     let accounts_ms = member
         .as_ref()
         .and_then(|member| member.update_registry(&mut saved).then_some(member.taken_ms));
     let (mut restored, manifest) =
         server::build(reader, saved, member.as_ref(), secrets, &fresh.directory).await?;
+    restored.warnings.splice(..0, warning);
     restored.taken_ms = accounts_ms.unwrap_or(restored.taken_ms);
     drop(member);
     std::fs::remove_dir_all(&scratch)?;
     fresh.write_files(&manifest, options.secrets_key)?;
-    Ok(restored)
+    Ok(Some(restored))
 }
 
 fn several_nodes(nodes: impl Iterator<Item = (u64, String)>) -> String {

@@ -28,6 +28,8 @@ const SAME_TIME_MS: i64 = 300_000;
 /// Registry and keys as a node has saved them.
 pub(super) struct SavedRegistry {
     pub header: Header,
+    /// Rounds that were read at the target of the header.
+    pub stream: Stream,
     pub registry: Registry,
     /// Host keys and certificates, by their paths in `DATA`.
     pub files: BTreeMap<String, String>,
@@ -38,6 +40,8 @@ pub(super) struct RoundReader<'a> {
     secrets: &'a SecretBox,
     /// Rounds that cannot be used, each with its cause.
     pub skipped: Vec<String>,
+    /// True if the search for a registry has seen rounds of an association.
+    pub has_files: bool,
 }
 
 impl<'a> RoundReader<'a> {
@@ -46,6 +50,7 @@ impl<'a> RoundReader<'a> {
             options,
             secrets,
             skipped: Vec::new(),
+            has_files: false,
         }
     }
 
@@ -57,6 +62,9 @@ impl<'a> RoundReader<'a> {
         } else {
             BTreeSet::new()
         };
+        self.has_files = names
+            .iter()
+            .any(|name| matches!(name.stream, Stream::Association(_)));
         let node_of = |name: RoundName| {
             if let Stream::Registry(node) = name.stream {
                 Some(node)
@@ -92,15 +100,25 @@ impl<'a> RoundReader<'a> {
             }
             Ok(())
         };
-        let Some(header) = self.replay(Stream::Registry(node), &mut apply).await? else {
+        let stream = Stream::Registry(node);
+        let Some(header) = self.replay(stream, &mut apply).await? else {
             return Ok(None);
         };
         let (registry, files) = decode_registry(rows)?;
         Ok(Some(SavedRegistry {
             header,
+            stream,
             registry,
             files,
         }))
+    }
+
+    /// Returns the header of the last intact round of a stream, and names no damaged one.
+    pub(super) async fn read_header(&mut self, stream: Stream) -> Result<Option<Header>, Failure> {
+        let skipped_count = self.skipped.len();
+        let header = self.replay(stream, &mut |_, _| Ok(())).await;
+        self.skipped.truncate(skipped_count);
+        header
     }
 
     /// Writes the last intact state of a stream to a store, and returns the header of its round.

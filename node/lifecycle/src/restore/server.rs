@@ -54,6 +54,7 @@ pub(super) async fn build(
     reader: &mut RoundReader<'_>,
     SavedRegistry {
         header,
+        stream,
         registry,
         files,
     }: SavedRegistry,
@@ -74,7 +75,15 @@ pub(super) async fn build(
         header.target,
         source.is_some_and(|target| target.reserved_for().is_none()),
     );
-    let warnings = Vec::from_iter(follow_source(options, (&targets, secrets), &mut registry, &header).await?);
+    let warnings = Vec::from_iter(
+        follow_source(
+            options,
+            (&targets, secrets),
+            &mut registry,
+            (header.target, stream),
+        )
+        .await?,
+    );
     let mut builder = ServerBuilder {
         reader,
         member,

@@ -4,11 +4,12 @@ use filegrid_auth::{SecretBox, resource_context};
 use filegrid_common::registry::{Registry, Resource, Row, RowChange};
 use filegrid_targets::{TargetSettings, Targets};
 use filegrid_tree::AssociationId;
+use uuid::Uuid;
 
 use super::RestoreOptions;
 use super::listings::in_time;
 use crate::backups::Failure;
-use crate::backups::round::{Header, Stream};
+use crate::backups::round::Stream;
 use crate::backups::series::list_rounds;
 
 /// Gives the target with the rounds the address of the restore, unless its own leads to them.
@@ -19,9 +20,9 @@ pub(super) async fn follow_source(
     options: &RestoreOptions<'_>,
     (targets, secrets): (&Targets, &SecretBox),
     registry: &mut Registry,
-    header: &Header,
+    (id, stream): (Uuid, Stream),
 ) -> Result<Option<String>, Failure> {
-    let (id, Err(error)) = (header.target, check_source(targets, registry, header).await) else {
+    let Err(error) = check_source(targets, registry, id, stream).await else {
         return Ok(None);
     };
     let cause =
@@ -53,12 +54,17 @@ pub(super) async fn follow_source(
 }
 
 /// Checks that the address and the credentials in the registry still lead to the rounds.
-async fn check_source(targets: &Targets, registry: &Registry, header: &Header) -> Result<(), Failure> {
+async fn check_source(
+    targets: &Targets,
+    registry: &Registry,
+    id: Uuid,
+    stream: Stream,
+) -> Result<(), Failure> {
     let target = registry
         .resources()
-        .find(|target| target.id == header.target)
+        .find(|target| target.id == id)
         .ok_or("it does not exist")?;
     let target = targets.open_to_read(target.association, target.id)?;
-    let rounds = in_time(list_rounds(&target, Some(Stream::Registry(header.node)))).await??;
+    let rounds = in_time(list_rounds(&target, Some(stream))).await??;
     Ok(rounds.first().map(drop).ok_or("they lead to another place")?)
 }
