@@ -146,7 +146,13 @@ fn the_rounds_of_the_files_return_without_any_round_of_the_accounts() {
     bucket.refuse(|key, _| Saved::by(key) == Some(Saved::Member));
     let closed = json!({"Id": 1, "Folders": [{"name": "board", "rights": []}]});
     send(&node, "PATCH", "/ftpaccounts", &closed);
+    let created = node.operator_client().create_association("later", None, None, 0);
+    let later = created.unwrap().json["associationKey"]
+        .as_str()
+        .unwrap()
+        .to_owned();
     put_saved(&node, &bucket, "/team/board/later");
+    Patience::CLUSTER.poll(|| bucket.rounds(&later).pop().ok_or("no round"));
     let kit = RecoveryKit::new(&node, &bucket);
     Patience::CLUSTER.poll(|| match kit.restore(&["--backup=state"]).text() {
         text if text.contains("2 files, and 1 in the bin") => Ok(()),
@@ -164,6 +170,7 @@ fn the_rounds_of_the_files_return_without_any_round_of_the_accounts() {
             skipped_count,
             "{text}"
         );
+        assert!(text.contains(&format!("association {later} is newer")), "{text}");
         assert!(!text.contains("cannot read this bucket"), "{text}");
         let node = kit.start(restored, &["--passive"]);
         assert_present(&node, &["/team/board/minutes", "/team/board/later"]);

@@ -149,7 +149,7 @@ pub async fn restore(options: &RestoreOptions<'_>) -> Result<RestoredData, Strin
             .await
             .map_err(after_skipped)?,
     };
-    if saved.is_some() || (options.backup.is_none() && reader.has_files) {
+    if saved.is_some() || (options.backup.is_none() && !reader.series.is_empty()) {
         let fresh = NewData::create(&data)?;
         let result = restore_rounds(&mut reader, (node, saved), &secrets, &fresh).await;
         if matches!(result, Ok(Some(_))) {
@@ -208,12 +208,33 @@ async fn restore_rounds(
         .and_then(|member| member.update_registry(&mut saved).then_some(member.taken_ms));
     let (mut restored, manifest) =
         server::build(reader, saved, member.as_ref(), secrets, &fresh.directory).await?;
-    restored.warnings.splice(..0, warning);
     restored.taken_ms = accounts_ms.unwrap_or(restored.taken_ms);
+    // Intact accounts lack no association. Other rounds are those of another installation then.
+    if warning.is_some() || !reader.skipped.is_empty() {
+        let omitted = omitted_associations(reader, &restored);
+        restored.warnings.splice(..0, warning.into_iter().chain(omitted));
+    }
     drop(member);
     std::fs::remove_dir_all(&scratch)?;
     fresh.write_files(&manifest, options.secrets_key)?;
     Ok(Some(restored))
+}
+
+/// Returns a sentence about each association that has rounds, but is newer than the restored accounts.
+fn omitted_associations(reader: &RoundReader<'_>, restored: &RestoredData) -> Vec<String> {
+    let mut series = reader.series.clone();
+    for association in restored.associations.iter().flatten() {
+        series.remove(&association.key);
+    }
+    // A series has the time of its start. Deleted associations leave earlier ones.
+    series.retain(|_, series| *series >= restored.taken_ms.unsigned_abs());
+    let describe = |key| {
+        format!(
+            "The association {key} is newer than the saved accounts, and does not return. Copy its objects at the \
+             target before you create it again"
+        )
+    };
+    series.into_keys().map(describe).collect()
 }
 
 fn several_nodes(nodes: impl Iterator<Item = (u64, String)>) -> String {

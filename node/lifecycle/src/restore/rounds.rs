@@ -8,6 +8,7 @@ use filegrid_common::registry::Registry;
 use filegrid_store::kv::{KvBatch, KvStore};
 use filegrid_store::saved_rows::{take_rows, with_prefix};
 use filegrid_targets::{OpenTarget, TargetError};
+use filegrid_tree::AssociationId;
 use futures::{StreamExt as _, stream};
 use object_store::ObjectStoreExt as _;
 
@@ -40,8 +41,8 @@ pub(super) struct RoundReader<'a> {
     secrets: &'a SecretBox,
     /// Rounds that cannot be used, each with its cause.
     pub skipped: Vec<String>,
-    /// True if the search for a registry has seen rounds of an association.
-    pub has_files: bool,
+    /// Newest series of each association that the search for a registry has seen.
+    pub series: BTreeMap<AssociationId, u64>,
 }
 
 impl<'a> RoundReader<'a> {
@@ -50,7 +51,7 @@ impl<'a> RoundReader<'a> {
             options,
             secrets,
             skipped: Vec::new(),
-            has_files: false,
+            series: BTreeMap::new(),
         }
     }
 
@@ -62,9 +63,11 @@ impl<'a> RoundReader<'a> {
         } else {
             BTreeSet::new()
         };
-        self.has_files = names
-            .iter()
-            .any(|name| matches!(name.stream, Stream::Association(_)));
+        for name in &names {
+            if let Stream::Association(key) = name.stream {
+                self.series.insert(key, name.series);
+            }
+        }
         let node_of = |name: RoundName| {
             if let Stream::Registry(node) = name.stream {
                 Some(node)
