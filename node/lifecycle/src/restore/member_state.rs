@@ -67,7 +67,9 @@ impl MemberState {
         Ok(None)
     }
 
-    /// Returns the registry of this backup in place of that of the rounds; `None` if none of its files have a round.
+    /// Returns the registry of this backup in place of that of the rounds.
+    ///
+    /// Returns `None` if none of its associations has a round.
     pub(super) async fn as_registry(
         &self,
         reader: &mut RoundReader<'_>,
