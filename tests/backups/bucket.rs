@@ -138,12 +138,16 @@ impl Bucket {
         self.store.keys(&format!(".filegrid/state/{association}/"))
     }
 
+    /// Returns the keys of one kind of backup.
+    pub(crate) fn saved_keys(&self, kind: Saved) -> Vec<String> {
+        let mut keys = self.store.keys(".filegrid/");
+        keys.retain(|key| Saved::by(key) == Some(kind));
+        keys
+    }
+
     /// Returns the number of objects with rounds of the registry.
     pub(crate) fn registry_rounds(&self) -> usize {
-        let keys = self.store.keys(".filegrid/state/");
-        keys.iter()
-            .filter(|key| Saved::by(key) == Some(Saved::Registry))
-            .count()
+        self.saved_keys(Saved::Registry).len()
     }
 
     /// Returns the contents of the objects by which a server claims its targets.

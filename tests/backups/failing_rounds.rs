@@ -132,13 +132,6 @@ fn a_backup_of_the_member_stands_in_for_damaged_rounds_and_is_named_if_damaged()
     assert!(text.contains(&format!("Skipped the backup {name}")), "{text}");
 }
 
-/// Returns the keys of one kind of backup.
-fn saved_keys(bucket: &Bucket, kind: Saved) -> Vec<String> {
-    let mut keys = bucket.store.keys(".filegrid/");
-    keys.retain(|key| Saved::by(key) == Some(kind));
-    keys
-}
-
 #[test]
 #[ignore = "slow"]
 fn the_rounds_of_the_files_return_without_any_round_of_the_accounts() {
@@ -178,18 +171,18 @@ fn the_rounds_of_the_files_return_without_any_round_of_the_accounts() {
         // The backup has the account from before its folder was closed.
         assert_eq!(get(&node, "/ftpaccounts/id/1")["enabled"], false);
     };
-    let mut rounds = saved_keys(&bucket, Saved::Registry);
+    let mut rounds = bucket.saved_keys(Saved::Registry);
     rounds.retain(|key| key.ends_with("/00000000"));
     for round in &rounds {
         bucket.store.insert(round, b"damaged").unwrap();
     }
     assert_restored(rounds.len());
-    for round in saved_keys(&bucket, Saved::Registry) {
-        bucket.remove_all(&round);
+    for round in bucket.saved_keys(Saved::Registry) {
+        bucket.store.remove(&round).unwrap();
     }
     assert_restored(0);
 
-    for round in saved_keys(&bucket, Saved::Files) {
+    for round in bucket.saved_keys(Saved::Files) {
         bucket.store.insert(&round, b"damaged").unwrap();
     }
     bucket.refuse(|_, _| false);
