@@ -5,7 +5,7 @@ use std::process::Command;
 
 use filegrid_harness::process::{assert_success, run};
 use filegrid_harness::{Server, directory, poll, poll_eq, random_bytes};
-use filegrid_targets::BucketAbilities;
+use filegrid_targets::{BucketAbilities, ErrorCause};
 use object_store::path::Path;
 use object_store::{Attribute, Attributes, ObjectStoreExt as _};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -65,7 +65,7 @@ pub(crate) fn check_conditions(target: &Value) -> BucketAbilities {
             assert!(
                 error
                     .as_ref()
-                    .is_some_and(|error| error.is_changed && error.has_no_effect),
+                    .is_some_and(|error| error.cause == ErrorCause::Changed && error.has_no_effect()),
                 "{name}: {error:?}"
             );
         }

@@ -3,7 +3,7 @@
 use std::path::{Path as FilePath, PathBuf};
 
 use filegrid_outbound::{AllowedNetworks, Connector};
-use filegrid_targets::{OpenTarget, PartSize, TargetError, Targets};
+use filegrid_targets::{ErrorCause, OpenTarget, PartSize, TargetError, Targets};
 use futures::TryStreamExt as _;
 use futures::stream::BoxStream;
 use object_store::path::Path;
@@ -260,7 +260,7 @@ fn garage_and_minio_store_objects_and_report_their_errors() {
             let target = open(&[], &server.target, &wrong).unwrap();
             let error = TargetError::from(block_on(target.store.head(&path("a"))).unwrap_err());
             assert!(
-                error.is_target_wide && error.text.contains("access key"),
+                error.is_target_wide() && error.text.contains("access key"),
                 "{wrong}: {error}"
             );
         }
@@ -340,7 +340,7 @@ fn objects_of_cold_classes_are_restored() {
             target.store.put(&name, "replaced".into()).await.unwrap();
             target.store.put(&name, "frozen".into()).await.unwrap();
             let refused = TargetError::from(target.store.get(&name).await.unwrap_err());
-            assert!(refused.is_cold, "{refused}");
+            assert_eq!(refused.cause, ErrorCause::Cold, "{refused}");
             // These servers restore at once.
             assert!(!target.restore(&name).await.unwrap().is_zero());
             assert_eq!(

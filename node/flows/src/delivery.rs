@@ -305,7 +305,7 @@ impl Courier<'_> {
             Err(error @ PartnerError::Missing) => error,
             // FTP servers have various replies for a missing directory, and use them for other causes too.
             Err(PartnerError::NotDone(error))
-                if (error.is_refusal || !error.is_target_wide) && !self.partner.is_object_store() =>
+                if (error.is_refusal() || !error.is_target_wide()) && !self.partner.is_object_store() =>
             {
                 PartnerError::NotDone(error)
             }
@@ -318,7 +318,7 @@ impl Courier<'_> {
         match self.partner.create_directories(parent_of(path)).await {
             Ok(()) => self.write((state, index), journal, result).await,
             Err(PartnerError::NotDone(cause) | PartnerError::Failed(cause))
-                if error == PartnerError::Missing || !cause.is_refusal =>
+                if error == PartnerError::Missing || !cause.is_refusal() =>
             {
                 Ok(Err(PartnerError::NotDone(cause)))
             }

@@ -81,10 +81,7 @@ impl Site {
         match fault {
             None => result.unwrap(),
             Some(Fault::KillBefore | Fault::KillAfter) => std::future::pending().await,
-            Some(Fault::Refusal) => Err(PartnerError::NotDone(TargetError {
-                is_target_wide: true,
-                ..TargetError::of_request("down")
-            })),
+            Some(Fault::Refusal) => Err(PartnerError::NotDone(TargetError::temporary("down"))),
             Some(Fault::LostRequest | Fault::LostReply) => {
                 Err(PartnerError::Failed(TargetError::of_request("lost")))
             }

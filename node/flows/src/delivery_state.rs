@@ -176,7 +176,7 @@ pub(crate) async fn remove_if_allowed(partner: &dyn Partner, path: &str) -> Resu
         Err(PartnerError::Missing) => Ok(false),
         Err(error) if error.is_refusal() => Ok(false),
         // A server that is down must be asked again.
-        Err(PartnerError::NotDone(error)) if !error.is_target_wide => Ok(false),
+        Err(PartnerError::NotDone(error)) if !error.is_target_wide() => Ok(false),
         Err(error) => Err(error.into()),
     }
 }

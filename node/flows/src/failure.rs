@@ -65,7 +65,7 @@ impl From<ViewError> for Interruption {
 impl From<TargetError> for Interruption {
     fn from(error: TargetError) -> Self {
         // A target whose settings are wrong is mended once for all jobs, which wait for that.
-        if error.is_permanent && !error.is_target_wide {
+        if error.is_permanent() && !error.is_target_wide() {
             Self::Permanent(error.text)
         } else {
             Self::Temporary(error.text)

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use filegrid_steps::StepContent;
-use filegrid_targets::{ByteStream, Partner, PartnerError, PartnerFile, TargetError};
+use filegrid_targets::{ByteStream, ErrorCause, Partner, PartnerError, PartnerFile, TargetError};
 use filegrid_tree::TreePath;
 use futures::TryStreamExt as _;
 use parking_lot::Mutex;
@@ -218,7 +218,7 @@ impl<'a> RemoteSource<'a> {
             Ok(copied.is_some() && checksums(path).await? == copied)
         };
         let is_equal = match compared.await {
-            Err(PartnerError::NotDone(error)) if error.is_refusal || error.is_cold => {
+            Err(PartnerError::NotDone(error)) if error.is_refusal() || error.cause == ErrorCause::Cold => {
                 return Ok(Likeness::Unreadable(error));
             }
             compared => compared?,
@@ -298,8 +298,5 @@ fn cannot_compare(copy_path: &str, cause: &TargetError) -> PartnerError {
     let text = format!(
         "cannot tell if /{copy_path} is a copy of this file: {cause}; make both readable, or move it away"
     );
-    PartnerError::NotDone(TargetError {
-        is_permanent: true,
-        ..TargetError::of_request(text)
-    })
+    PartnerError::NotDone(TargetError::of_object(text))
 }

@@ -277,7 +277,7 @@ fn upload_error(error: object_store::Error) -> TargetError {
 
 /// Returns true if the target works, but would refuse the same request again.
 fn is_final(error: &TargetError) -> bool {
-    !error.is_target_wide && !error.is_transient()
+    !error.is_target_wide() && !error.is_transient()
 }
 
 /// Removes an upload from a target. A refusal leaves the parts there, and blocks no new upload.

@@ -53,7 +53,7 @@ pub(crate) struct WriteGuard<'a> {
 impl WriteGuard<'_> {
     /// Notes the result of a request.
     pub(crate) fn note<T>(&self, result: Result<T, TargetError>) -> Result<T, TargetError> {
-        result.inspect_err(|error| self.is_unanswered.update(|was| was || !error.has_no_effect))
+        result.inspect_err(|error| self.is_unanswered.update(|was| was || !error.has_no_effect()))
     }
 }
 
@@ -131,7 +131,7 @@ impl TransferError {
     pub(crate) fn is_permanent(&self) -> bool {
         match self {
             Self::Changed => false,
-            Self::Target(error) => error.is_permanent,
+            Self::Target(error) => error.is_permanent(),
             Self::Store(error) => matches!(error, StoreError::Damaged(_)),
         }
     }

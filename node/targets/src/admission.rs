@@ -15,7 +15,9 @@ use object_store::{
 use uuid::Uuid;
 
 use crate::error::into_error;
-use crate::{BucketAbilities, GuardedBucket, ListedPage, OpenTarget, TargetError, Targets};
+use crate::{
+    BucketAbilities, ErrorCause, ErrorScope, GuardedBucket, ListedPage, OpenTarget, TargetError, Targets,
+};
 
 /// Rule for the changes at a target.
 #[derive(Clone)]
@@ -41,11 +43,13 @@ impl Admission {
         };
         // The failure of a look says nothing about the object of the change.
         admitted.map_err(|error| TargetError {
-            has_no_effect: true,
-            is_target_wide: true,
-            is_changed: false,
-            is_cold: false,
-            ..error
+            cause: match error.cause {
+                ErrorCause::Changed => ErrorCause::Temporary,
+                ErrorCause::Cold => ErrorCause::Permanent,
+                cause => cause,
+            },
+            scope: ErrorScope::Target,
+            ..error.with_no_effect(true)
         })
     }
 }
@@ -268,7 +272,7 @@ impl GuardedBucket for OpenTarget {
         match self.admitted_bucket().await {
             Ok(bucket) => bucket.probe().await,
             // Credentials that cannot read or write the claim can change nothing.
-            Err(error) if error.is_refusal => Ok(BucketAbilities {
+            Err(error) if error.is_refusal() => Ok(BucketAbilities {
                 refusal: Some(error.text),
                 ..BucketAbilities::default()
             }),

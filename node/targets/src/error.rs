@@ -8,79 +8,94 @@ use std::error::Error as StdError;
 pub struct TargetError {
     /// One sentence for people, without credentials.
     pub text: String,
-    /// True if a retry does not help until someone changes the settings, the rights or the object.
-    pub is_permanent: bool,
-    /// True if the whole target has failed, not only the request for one object.
-    pub is_target_wide: bool,
-    /// True if the object is in a cold storage class, and must be restored first.
-    pub is_cold: bool,
-    /// True if the target has refused this request, for example because of a missing right.
-    ///
-    /// The reason may concern one key, one kind of request or all, and may pass. Only further requests show that.
-    pub is_refusal: bool,
-    /// True if the target has refused the credentials, or is not the server that the settings pin.
-    pub is_login: bool,
-    /// True if it is known that the target has not received the request, or has rejected it.
-    pub has_no_effect: bool,
-    /// True if the object is not the one that the condition of the request names.
-    pub is_changed: bool,
-    /// True if the store does not implement the request, or one of its header fields.
-    pub is_unsupported: bool,
+    /// Why the request has failed.
+    pub cause: ErrorCause,
+    /// What has failed.
+    pub scope: ErrorScope,
+    /// What the target has done with the request.
+    pub effect: ErrorEffect,
+}
+
+/// Reason of a [`TargetError`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ErrorCause {
+    /// A fault that may pass.
+    Temporary,
+    /// A fault that stays until someone changes the settings, the rights or the object.
+    Permanent,
+    /// The target has refused the credentials, or is not the server that the settings pin.
+    Login,
+    /// The object is in a cold storage class, and must be restored first.
+    Cold,
+    /// The object is not the one that the condition of the request names.
+    Changed,
+    /// The store does not implement the request, or one of its header fields.
+    Unsupported,
+    /// Like [`Self::Unsupported`], and the response blames a setting, such as the checksum of uploads.
+    UnsupportedSetting,
+}
+
+/// Reach of a [`TargetError`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ErrorScope {
+    /// Only the request for one object has failed.
+    Request,
+    /// The whole target has failed.
+    Target,
+}
+
+/// Outcome of a failed request at the target.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ErrorEffect {
+    /// The target may have executed the request, so a repetition may double its effect.
+    Unknown,
+    /// The target has not received the request, or has rejected it because of a fault.
+    NotExecuted,
+    /// The target has refused the request. A store may have begun the work before it did so.
+    Refused,
+    /// The target has refused the request, and it is known that nothing has changed.
+    RefusedWithoutEffect,
 }
 
 impl TargetError {
-    /// Creates an error that may be over soon, such as a lost connection.
-    pub fn temporary(text: impl Into<String>) -> Self {
+    fn new(text: impl Into<String>, cause: ErrorCause, scope: ErrorScope) -> Self {
         Self {
             text: text.into(),
-            is_permanent: false,
-            is_target_wide: true,
-            is_cold: false,
-            is_refusal: false,
-            is_login: false,
-            has_no_effect: false,
-            is_changed: false,
-            is_unsupported: false,
+            cause,
+            scope,
+            effect: ErrorEffect::Unknown,
         }
+    }
+
+    /// Creates an error that may be over soon, such as a lost connection.
+    pub fn temporary(text: impl Into<String>) -> Self {
+        Self::new(text, ErrorCause::Temporary, ErrorScope::Target)
     }
 
     /// Creates an error of the settings or rights of a target.
     pub(super) fn of_target(text: impl Into<String>) -> Self {
-        Self {
-            is_permanent: true,
-            ..Self::temporary(text)
-        }
+        Self::new(text, ErrorCause::Permanent, ErrorScope::Target)
     }
 
-    /// Creates the error of a failed login: see [`Self::is_login`].
+    /// Creates the error of a failed login: see [`ErrorCause::Login`].
     pub(super) fn of_login(text: impl Into<String>) -> Self {
-        Self {
-            is_login: true,
-            ..Self::of_target(text)
-        }
+        Self::new(text, ErrorCause::Login, ErrorScope::Target)
     }
 
-    /// Creates an error of a single object.
-    pub(super) fn of_object(text: impl Into<String>) -> Self {
-        Self {
-            is_permanent: true,
-            is_target_wide: false,
-            ..Self::temporary(text)
-        }
+    /// Creates a permanent error of a single object.
+    pub fn of_object(text: impl Into<String>) -> Self {
+        Self::new(text, ErrorCause::Permanent, ErrorScope::Request)
     }
 
     /// Creates an error that the next attempt may not have, for a single object.
     pub fn of_request(text: impl Into<String>) -> Self {
-        Self {
-            is_target_wide: false,
-            ..Self::temporary(text)
-        }
+        Self::new(text, ErrorCause::Temporary, ErrorScope::Request)
     }
 
     /// Creates the error of a request that the target refuses: see [`Self::is_refusal`].
     pub fn refusal(text: impl Into<String>) -> Self {
         Self {
-            is_refusal: true,
+            effect: ErrorEffect::Refused,
             ..Self::of_request(text)
         }
     }
@@ -88,19 +103,14 @@ impl TargetError {
     /// Creates the error of a failed condition.
     #[must_use]
     pub fn changed() -> Self {
-        Self {
-            is_changed: true,
-            has_no_effect: true,
-            ..Self::of_request("the object has changed meanwhile")
-        }
+        let text = "the object has changed meanwhile";
+        Self::new(text, ErrorCause::Changed, ErrorScope::Request).with_no_effect(true)
     }
 
     /// Creates the error of an object that must be restored first.
     pub(super) fn cold() -> Self {
-        Self {
-            is_cold: true,
-            ..Self::of_object("the object is in a cold storage class, and must be restored first")
-        }
+        let text = "the object is in a cold storage class, and must be restored first";
+        Self::new(text, ErrorCause::Cold, ErrorScope::Request)
     }
 
     /// Creates the error for a response that has a status of success, but describes no new object.
@@ -118,10 +128,67 @@ impl TargetError {
         Self::of_target("the target does not support the operation")
     }
 
+    /// Sets the result of [`Self::has_no_effect`]. A refusal stays a refusal.
+    #[must_use]
+    pub fn with_no_effect(self, has_no_effect: bool) -> Self {
+        let effect = match (self.is_refusal(), has_no_effect) {
+            (false, false) => ErrorEffect::Unknown,
+            (false, true) => ErrorEffect::NotExecuted,
+            (true, false) => ErrorEffect::Refused,
+            (true, true) => ErrorEffect::RefusedWithoutEffect,
+        };
+        Self { effect, ..self }
+    }
+
+    /// Returns true if a retry does not help until someone changes the settings, the rights or the object.
+    #[must_use]
+    pub fn is_permanent(&self) -> bool {
+        match self.cause {
+            ErrorCause::Permanent | ErrorCause::Login | ErrorCause::Cold | ErrorCause::UnsupportedSetting => {
+                true
+            }
+            ErrorCause::Temporary | ErrorCause::Changed | ErrorCause::Unsupported => false,
+        }
+    }
+
+    /// Returns true if the whole target has failed, not only the request for one object.
+    #[must_use]
+    pub fn is_target_wide(&self) -> bool {
+        self.scope == ErrorScope::Target
+    }
+
+    /// Returns true if the target has refused this request, for example because of a missing right.
+    ///
+    /// The reason may concern one key, one kind of request or all, and may pass. Only further requests show that.
+    #[must_use]
+    pub fn is_refusal(&self) -> bool {
+        matches!(
+            self.effect,
+            ErrorEffect::Refused | ErrorEffect::RefusedWithoutEffect
+        )
+    }
+
+    /// Returns true if it is known that the target has not received the request, or has rejected it.
+    #[must_use]
+    pub fn has_no_effect(&self) -> bool {
+        matches!(
+            self.effect,
+            ErrorEffect::NotExecuted | ErrorEffect::RefusedWithoutEffect
+        )
+    }
+
+    /// Returns true if the store has rejected the request because it does not implement it.
+    pub(super) fn is_rejected_as_unsupported(&self) -> bool {
+        matches!(
+            self.cause,
+            ErrorCause::Unsupported | ErrorCause::UnsupportedSetting
+        ) && self.has_no_effect()
+    }
+
     /// Returns true if it is worth repeating the request within a second.
     #[must_use]
     pub fn is_transient(&self) -> bool {
-        !self.is_permanent && !self.is_refusal
+        !self.is_permanent() && !self.is_refusal()
     }
 
     /// Returns the error that is the cause of another one.
@@ -164,7 +231,7 @@ pub(super) fn into_error(
 
 /// Returns true if a request has failed because its object is in a cold storage class.
 pub(super) fn is_cold(error: &object_store::Error) -> bool {
-    TargetError::find(error).is_some_and(|error| error.is_cold)
+    TargetError::find(error).is_some_and(|error| error.cause == ErrorCause::Cold)
 }
 
 #[cfg(test)]

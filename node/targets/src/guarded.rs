@@ -38,8 +38,8 @@ pub struct BucketAbilities {
 /// # Ensures
 ///
 /// A change is never repeated after an attempt that may have had an effect. So no request is on its way after a
-/// success, or after an error with [`TargetError::has_no_effect`]. A failed condition sets that and
-/// [`TargetError::is_changed`].
+/// success, or after an error with [`TargetError::has_no_effect`]. A failed condition is such an error, with
+/// the cause [`Changed`](crate::ErrorCause::Changed).
 #[async_trait]
 pub trait GuardedBucket: Send + Sync {
     /// Uploads an object.

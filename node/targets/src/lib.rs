@@ -64,7 +64,7 @@ use self::login_gate::{LoginGate, TargetLogins};
 use self::open_target::OpenContext;
 
 pub use self::bucket::condition_probe::HonouredConditions;
-pub use self::error::TargetError;
+pub use self::error::{ErrorCause, ErrorEffect, ErrorScope, TargetError};
 pub use self::guarded::{BucketAbilities, GuardedBucket, ListedPage};
 pub use self::login_gate::{LoginRecord, TargetFault};
 pub use self::open_target::OpenTarget;

@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use crate::{TargetError, Targets};
+use crate::{ErrorCause, TargetError, Targets};
 
 /// Refused login of a target, after which no login has succeeded.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -146,7 +146,7 @@ impl LoginGate {
 
     /// Returns true if the gate decides when a login with this error is repeated.
     pub(crate) fn remembers(&self, error: &TargetError) -> bool {
-        error.is_login && self.target.is_some()
+        error.cause == ErrorCause::Login && self.target.is_some()
     }
 
     /// Returns true if no login has succeeded since the last refusal.
@@ -223,7 +223,7 @@ impl LoginGate {
         let result = login.await;
         match &result {
             Ok(_) => self.note_success(),
-            Err(error) if error.is_login => {
+            Err(error) if error.cause == ErrorCause::Login => {
                 // No association has the health of such a target.
                 if let Some(logins) = self.logins().filter(|logins| logins.owner.is_nil()) {
                     tracing::warn!(id = %logins.id, cause = error.text, "a target of the operator has stopped");

@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 use uuid::Uuid;
 
-use crate::{OpenTarget, TargetError, Targets};
+use crate::{ErrorCause, OpenTarget, TargetError, Targets};
 
 /// Longest chunk for the store.
 const CHUNK_MAX_BYTES: usize = 1 << 20;
@@ -190,7 +190,7 @@ impl TargetReader {
             return unavailable(cause);
         }
         let error = TargetError::from(error);
-        if !error.is_cold {
+        if error.cause != ErrorCause::Cold {
             return unavailable(error);
         }
         if self.targets.is_read_only {

@@ -16,7 +16,8 @@ use uuid::Uuid;
 
 use crate::partner::ListingBudget;
 use crate::{
-    HonouredConditions, OpenTarget, Partner, PartnerError, PartnerWrite, TargetError, TargetKind, Targets,
+    ErrorCause, HonouredConditions, OpenTarget, Partner, PartnerError, PartnerWrite, TargetError, TargetKind,
+    Targets,
 };
 
 /// Content of the object.
@@ -264,7 +265,7 @@ async fn check_object(target: &OpenTarget, directory: &Path, object: &Path) -> R
         }
         Ok(_) => {}
         // A new object in a cold storage class is not readable at once.
-        Err(error) if error.is_cold => {}
+        Err(error) if error.cause == ErrorCause::Cold => {}
         Err(error) => return Err(format!("cannot read an object: {error}")),
     }
     let mut listed = target.store.list(Some(directory));

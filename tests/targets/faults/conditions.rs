@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 use std::sync::mpsc;
 
-use filegrid_targets::OpenTarget;
+use filegrid_targets::{ErrorCause, OpenTarget};
 use filegrid_test_s3::{Request, refuse, respond};
 use futures::TryStreamExt as _;
 use object_store::path::Path;
@@ -99,7 +99,7 @@ fn a_change_is_repeated_only_if_it_had_no_effect() {
                 .await
                 .err();
             assert_eq!(
-                error.map(|error| (error.has_no_effect, error.is_changed)),
+                error.map(|error| (error.has_no_effect(), error.cause == ErrorCause::Changed)),
                 no_effect_and_changed,
                 "{code}"
             );
@@ -109,7 +109,7 @@ fn a_change_is_repeated_only_if_it_had_no_effect() {
             content_id: "1".to_owned(),
         };
         let error = bucket.complete(&key, &id, vec![part], None).await.unwrap_err();
-        assert!(error.is_refusal && error.has_no_effect && !error.is_changed);
+        assert!(error.is_refusal() && error.has_no_effect() && error.cause != ErrorCause::Changed);
     });
 }
 
@@ -249,7 +249,7 @@ fn a_pending_copy_of_azure_has_an_effect_although_its_state_is_refused() {
                 .copy(&from, &"b".into(), Attributes::new(), None)
                 .await
                 .unwrap_err()
-                .has_no_effect
+                .has_no_effect()
         );
     });
 }
@@ -261,7 +261,7 @@ fn neither_a_missing_bucket_nor_half_a_listing_passes_for_missing_objects() {
     block_on(async {
         target.check_present().await.unwrap();
         server.reply(2, |_| true, respond("404 Not Found", "", ""));
-        assert!(target.check_present().await.unwrap_err().is_target_wide);
+        assert!(target.check_present().await.unwrap_err().is_target_wide());
         let page = "<ListBucketResult><IsTruncated>true</IsTruncated></ListBucketResult>";
         server.reply(1, |_| true, respond("200 OK", "", page));
         target

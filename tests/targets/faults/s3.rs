@@ -74,7 +74,7 @@ fn only_wrong_credentials_fail_the_whole_target() {
                 target.store.delete(&name).await,
             ] {
                 let error = TargetError::from(result.unwrap_err());
-                let reach = (error.is_target_wide, error.is_refusal);
+                let reach = (error.is_target_wide(), error.is_refusal());
                 assert_eq!(reach, (is_target_wide, !is_target_wide), "{code}: {error}");
             }
         }

@@ -361,7 +361,7 @@ impl<'a> Copier<'a> {
                 if self.failed.is_empty() {
                     self.retry_at = clock::monotonic() + self.backoff.next_delay();
                 }
-                self.is_paused |= matches!(&error, TransferError::Target(error) if error.is_target_wide);
+                self.is_paused |= matches!(&error, TransferError::Target(error) if error.is_target_wide());
                 if self.is_paused || self.errors.len() < FAILED_MAX_COUNT || self.errors.contains_key(&id) {
                     self.errors
                         .insert(id, format!("cannot copy {}: {error}", file.path));

@@ -462,12 +462,12 @@ impl Mirror {
         let attempts = self.missing.get(path).map_or(0, |file| file.attempts) + 1;
         let mut pause = retry_pause(attempts, error.is_permanent());
         match error {
-            TransferError::Target(error) if error.is_target_wide => {
+            TransferError::Target(error) if error.is_target_wide() => {
                 self.note_failure(error);
                 // The pause of the whole mirror is enough.
                 pause = retry_pause(1, false);
             }
-            TransferError::Target(error) if error.is_refusal && is_upload => {
+            TransferError::Target(error) if error.is_refusal() && is_upload => {
                 self.last_error.clone_from(&error.text);
                 if self.refusals.note_refused() {
                     self.note_failure(error);

@@ -147,14 +147,14 @@ impl Transfer {
             Ok(Some(found)) => found,
             Ok(None) => return Ok(self.row.is_none().then_some(Outcome::Absent)),
             // An object without a file that the mirror may not read is a foreign one.
-            Err(error) if error.is_refusal && is_unseen => return Ok(Some(Outcome::Absent)),
+            Err(error) if error.is_refusal() && is_unseen => return Ok(Some(Outcome::Absent)),
             // Credentials for a copy may allow no reading. The listing has then shown that nobody else writes here.
-            Err(error) if error.is_refusal && !is_inspection && !expected.is_unchecked => {
+            Err(error) if error.is_refusal() && !is_inspection && !expected.is_unchecked => {
                 return Ok(self.holder(&self.key, None, false).await?.map(Outcome::Needed));
             }
             // The mirror forgets the object of a deleted file, which it cannot identify.
             Err(error)
-                if error.is_refusal
+                if error.is_refusal()
                     && self.row.is_none()
                     && !expected.is_unchecked
                     && !expected.is_doubted =>

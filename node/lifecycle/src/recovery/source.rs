@@ -175,7 +175,7 @@ impl Source {
         if !self.has_failed.replace(true) {
             warn(self.id, &error.text);
         }
-        self.is_down.set(self.is_down() || error.is_target_wide);
+        self.is_down.set(self.is_down() || error.is_target_wide());
     }
 
     /// Returns the object with a key; `None` if there is none of this association, or if the request fails.
@@ -188,7 +188,7 @@ impl Source {
     pub(super) async fn find_listed(&self, key: &str) -> Option<ObjectInfo> {
         match self.read(key).await {
             Ok(found) => return found,
-            Err(error) if error.is_refusal => *self.refusal.borrow_mut() = Some(error),
+            Err(error) if error.is_refusal() => *self.refusal.borrow_mut() = Some(error),
             Err(error) => self.note_object_failure(&error),
         }
         None
@@ -255,7 +255,7 @@ impl Source {
 
     fn note_object_failure(&self, error: &TargetError) {
         // Nobody can read such an object, so there is nothing to repeat.
-        if !error.is_permanent || error.is_target_wide {
+        if !error.is_permanent() || error.is_target_wide() {
             self.note_failure(error);
         }
     }

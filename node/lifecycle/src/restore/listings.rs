@@ -132,7 +132,10 @@ impl<'a> Listings<'a> {
         let location = Path::parse(prefix + &object.key).ok()?;
         let found = in_time(ObjectInfo::read(&target, &location)).await.flatten();
         found
-            .map_err(|error| self.failures.extend(error.is_target_wide.then_some((id, error))))
+            .map_err(|error| {
+                self.failures
+                    .extend(error.is_target_wide().then_some((id, error)))
+            })
             .ok()?
     }
 

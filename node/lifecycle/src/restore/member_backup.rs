@@ -9,7 +9,7 @@ use std::path::Path;
 
 use filegrid_auth::SecretBox;
 use filegrid_meta::backup;
-use filegrid_targets::{OpenTarget, TargetError};
+use filegrid_targets::{ErrorCause, OpenTarget, TargetError};
 use futures::{StreamExt as _, TryStreamExt as _};
 use object_store::path::Path as ObjectPath;
 use object_store::{ObjectMeta, ObjectStoreExt as _};
@@ -166,7 +166,7 @@ async fn download(target: &OpenTarget, object: &ObjectMeta, to: &Path) -> Result
             return BackupError::Unusable("it was deleted meanwhile".to_owned());
         }
         let error = TargetError::from(error);
-        let action = if error.is_cold {
+        let action = if error.cause == ErrorCause::Cold {
             "; restore the object at the store"
         } else {
             ""

@@ -112,7 +112,7 @@ impl<'c> Archive<'c> {
     /// Returns the text of an error. One of the whole target ends the run.
     fn note(&self, error: TargetError) -> String {
         let mut failures = self.failures();
-        if error.is_target_wide || (error.is_refusal && failures.refusals.note_refused()) {
+        if error.is_target_wide() || (error.is_refusal() && failures.refusals.note_refused()) {
             failures.of_target.get_or_insert_with(|| error.text.clone());
         }
         error.text

@@ -183,10 +183,7 @@ impl MemoryTarget {
             Err(error) => {
                 let is_down = self.buckets.state().faults.is_down;
                 let has_no_effect = travelling.1.take_if(|_| is_down).is_some();
-                Err(TargetError {
-                    has_no_effect,
-                    ..error.into()
-                })
+                Err(TargetError::from(error).with_no_effect(has_no_effect))
             }
         }
     }

@@ -324,10 +324,9 @@ impl Partner for OddPartner {
                 return Err(PartnerError::Exists);
             }
             if server.rejected.is_some_and(|start| path.starts_with(start)) {
-                return Err(PartnerError::NotDone(TargetError {
-                    is_permanent: true,
-                    ..TargetError::of_request("the name is forbidden")
-                }));
+                return Err(PartnerError::NotDone(TargetError::of_object(
+                    "the name is forbidden",
+                )));
             }
             server.offered.push(size);
             server.put(path, Bytes::new());

@@ -6,7 +6,7 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use super::conditional::{Change, ConditionalStore};
-use crate::{INTERNAL_DIRECTORY, TargetError};
+use crate::{ErrorCause, INTERNAL_DIRECTORY, TargetError};
 
 /// Content of the objects.
 const CONTENT: &str = "filegrid writes this object to try conditional requests, and deletes it.\n";
@@ -122,8 +122,10 @@ impl ConditionalStore {
             match self.send(key, change, &mode).await {
                 Ok(written) if is_false => (support, object) = (Support::Unproven, Some(written)),
                 Ok(written) => object = Some(written),
-                Err(error) if error.is_changed && is_false => {}
-                Err(error) if error.is_changed || error.is_refusal => return Ok((Support::Refused, object)),
+                Err(error) if error.cause == ErrorCause::Changed && is_false => {}
+                Err(error) if error.cause == ErrorCause::Changed || error.is_refusal() => {
+                    return Ok((Support::Refused, object));
+                }
                 Err(error) => return Err(error),
             }
         }

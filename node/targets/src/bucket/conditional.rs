@@ -25,7 +25,7 @@ use super::s3::S3Requests;
 use super::{BucketStore, OwnRequests, check_header_value, strip, strip_meta};
 use crate::error::into_error;
 use crate::open_target::{S3_COPY_MAX_BYTES, part_bytes};
-use crate::{BucketAbilities, GuardedBucket, ListedPage, TargetError};
+use crate::{BucketAbilities, ErrorCause, ErrorEffect, ErrorScope, GuardedBucket, ListedPage, TargetError};
 
 /// Smallest part of a copy. Its bytes do not pass through the node.
 const COPIED_PART_MIN_BYTES: u64 = 512 << 20;
@@ -119,7 +119,7 @@ impl ConditionalStore {
                 }
             }
             match self.send(key, change, &mode).await {
-                Err(error) if error.is_unsupported && error.has_no_effect && mode != PutMode::Overwrite => {
+                Err(error) if error.is_rejected_as_unsupported() && mode != PutMode::Overwrite => {
                     (mode, must_look) = (PutMode::Overwrite, true);
                 }
                 result => return result,
@@ -150,7 +150,11 @@ impl ConditionalStore {
                 Ok(version) => return Ok(version),
                 Err(error) => outcome(error, change, mode),
             };
-            if !error.has_no_effect || !error.is_transient() || error.is_changed || retries.next().is_none() {
+            if !error.has_no_effect()
+                || !error.is_transient()
+                || error.cause == ErrorCause::Changed
+                || retries.next().is_none()
+            {
                 return Err(error);
             }
             sleep(backoff.next_delay()).await;
@@ -220,10 +224,7 @@ impl ConditionalStore {
                     .finish_copy(to, begun)
                     .await;
                 // The copy has replaced the blob and may go on, whatever a later request gets.
-                let unfinished = |error: Error| TargetError {
-                    has_no_effect: false,
-                    ..error.into()
-                };
+                let unfinished = |error: Error| TargetError::from(error).with_no_effect(false);
                 finished
                     .map(Into::into)
                     .map_err(|error| into_error("Azure", unfinished(error)))
@@ -370,7 +371,9 @@ impl GuardedBucket for ConditionalStore {
     async fn delete(&self, object: &ObjectMeta) -> Result<(), TargetError> {
         let deleted = self.change(&object.location, Change::Delete, Some(object)).await;
         // For some stores a missing object fails the condition.
-        if deleted.as_ref().is_err_and(|error| error.is_changed)
+        if deleted
+            .as_ref()
+            .is_err_and(|error| error.cause == ErrorCause::Changed)
             && self.look(&object.location).await?.is_none()
         {
             return Ok(());
@@ -395,7 +398,7 @@ impl GuardedBucket for ConditionalStore {
                     && honoured.deletes
                     && !matches!(*self.writer.requests, OwnRequests::Google(_)),
             }),
-            Err(error) if error.is_refusal => Ok(BucketAbilities {
+            Err(error) if error.is_refusal() => Ok(BucketAbilities {
                 refusal: Some(error.text),
                 ..BucketAbilities::default()
             }),
@@ -444,10 +447,7 @@ fn etag_of(written: UpdateVersion) -> Result<String, TargetError> {
 
 /// Converts a failure that has come before the change, or that has rejected it.
 fn unsent(error: impl Into<TargetError>) -> TargetError {
-    TargetError {
-        has_no_effect: true,
-        ..error.into()
-    }
+    error.into().with_no_effect(true)
 }
 
 /// Converts the error of a change.
@@ -467,10 +467,10 @@ fn outcome(error: Error, change: Change<'_>, mode: &PutMode) -> TargetError {
             ..,
         ) => TargetError::changed(),
         (error, ..) => match TargetError::from(error) {
-            error if error.is_changed && error.has_no_effect => TargetError::changed(),
-            error if error.is_unsupported && error.has_no_effect => TargetError {
-                is_refusal: true,
-                is_target_wide: false,
+            error if error.cause == ErrorCause::Changed && error.has_no_effect() => TargetError::changed(),
+            error if error.is_rejected_as_unsupported() => TargetError {
+                scope: ErrorScope::Request,
+                effect: ErrorEffect::RefusedWithoutEffect,
                 ..error
             },
             error => error,

@@ -277,12 +277,7 @@ fn refused(kind: RequestKind, head: Parts, body: Vec<u8>) -> Result<HttpResponse
     if refusal.is_about_object() {
         return Ok(HttpResponse::from_parts(head, body.into()));
     }
-    let mut error = TargetError {
-        has_no_effect: refusal.has_no_effect(),
-        is_changed: refusal.is_changed(),
-        is_unsupported: refusal.is_unsupported(),
-        ..refusal.describe()
-    };
+    let mut error = refusal.to_error();
     if is_forwarded(&head) && !is_from_store(&head, &text) {
         error.text = format!("the response has the {}", describe_status(&head));
     }
@@ -320,11 +315,12 @@ fn transport_error(error: OutboundError) -> HttpError {
 
 impl From<OutboundError> for TargetError {
     fn from(error: OutboundError) -> Self {
-        Self {
-            is_permanent: error.is_permanent,
-            has_no_effect: error.stage == Some(RequestStage::Connecting),
-            ..Self::temporary(error.text)
-        }
+        let converted = if error.is_permanent {
+            Self::of_target(error.text)
+        } else {
+            Self::temporary(error.text)
+        };
+        converted.with_no_effect(error.stage == Some(RequestStage::Connecting))
     }
 }
 

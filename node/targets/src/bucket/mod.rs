@@ -97,7 +97,7 @@ impl BucketStore {
     ///
     /// Its response has no error document, so wrong credentials look like a missing right for this key.
     async fn explain(&self, path: &Path, error: Error) -> Error {
-        let is_wide = |error: &Error| TargetError::find(error).map(|error| error.is_target_wide);
+        let is_wide = |error: &Error| TargetError::find(error).map(|error| error.is_target_wide());
         if is_wide(&error) != Some(false) {
             return error;
         }

@@ -5,7 +5,7 @@ use filegrid_common::calendar::parse_http_date;
 use hyper::header::{DATE, LOCATION};
 use hyper::{HeaderMap, Method};
 
-use crate::TargetError;
+use crate::{ErrorCause, TargetError};
 
 /// Difference of the clocks from which stores refuse signatures: 5 minutes in Google's, 15 in others.
 const CLOCK_OFFSET_MAX_S: i64 = 240;
@@ -95,7 +95,7 @@ impl Refusal {
     /// Returns true if the store has not executed the request.
     ///
     /// After most statuses from 500 on, nobody knows.
-    pub(crate) fn has_no_effect(&self) -> bool {
+    fn has_no_effect(&self) -> bool {
         let is_busy = matches!(
             self.code.as_str(),
             "SlowDown" | "ServerBusy" | "XMinioServerNotInitialized"
@@ -104,7 +104,7 @@ impl Refusal {
     }
 
     /// Returns true if a condition has failed, and [`Self::is_about_object`] does not pass that on.
-    pub(crate) fn is_changed(&self) -> bool {
+    fn is_changed(&self) -> bool {
         matches!(
             (self.status, self.code.as_str()),
             (200, "PreconditionFailed" | "NoSuchKey")
@@ -116,9 +116,17 @@ impl Refusal {
         )
     }
 
-    /// Returns true if the store does not implement the request, or one of its header fields.
-    pub(crate) fn is_unsupported(&self) -> bool {
-        self.status == 501 || self.code == "NotImplemented"
+    /// Works like [`Self::describe`], and adds what the response tells about a change and its condition.
+    pub(crate) fn to_error(&self) -> TargetError {
+        let error = self.describe().with_no_effect(self.has_no_effect());
+        let is_unsupported = self.status == 501 || self.code == "NotImplemented";
+        let cause = match error.cause {
+            _ if self.is_changed() => ErrorCause::Changed,
+            ErrorCause::Temporary if is_unsupported => ErrorCause::Unsupported,
+            ErrorCause::Permanent if is_unsupported => ErrorCause::UnsupportedSetting,
+            cause => cause,
+        };
+        TargetError { cause, ..error }
     }
 
     /// Describes the response.
@@ -363,13 +371,13 @@ mod tests {
             let error = coded(status, code);
             assert!(error.text.contains(expected), "{code}: {error}");
         }
-        assert!(coded(403, "InvalidObjectState").is_cold);
-        assert!(coded(409, "BlobArchived").is_cold);
+        assert_eq!(coded(403, "InvalidObjectState").cause, ErrorCause::Cold);
+        assert_eq!(coded(409, "BlobArchived").cause, ErrorCause::Cold);
     }
 
     #[test]
     fn errors_have_the_reach_of_their_cause() {
-        let reach = |error: TargetError| (error.is_target_wide, error.is_transient(), error.is_refusal);
+        let reach = |error: TargetError| (error.is_target_wide(), error.is_transient(), error.is_refusal());
         for (status, code) in [
             (403, "InvalidAccessKeyId"),
             (400, "ExpiredToken"),
@@ -384,7 +392,7 @@ mod tests {
             (200, "Strange"),
         ] {
             assert_eq!(reach(coded(status, code)), (false, false, true), "{code}");
-            assert!(!coded(status, code).is_permanent, "{code}");
+            assert!(!coded(status, code).is_permanent(), "{code}");
         }
         for (status, code) in [
             (400, "RequestTimeout"),

@@ -31,10 +31,7 @@ impl HttpService for RoleService {
              give the machine a role, give the target credentials, or set {}",
             self.variables
         );
-        let error = TargetError {
-            has_no_effect: true,
-            ..TargetError::temporary(text)
-        };
+        let error = TargetError::temporary(text).with_no_effect(true);
         Err(HttpError::new(kind, error))
     }
 }

@@ -134,7 +134,7 @@ impl S3Requests {
         match self.request_restore(path, RESTORE_COPY).await {
             // `INTELLIGENT_TIERING` moves the object itself, and refuses a number of days. A lifecycle rule may have
             // chosen that class, so the settings of the target do not decide.
-            Err(error) if TargetError::find(&error).is_some_and(|error| error.is_refusal) => {
+            Err(error) if TargetError::find(&error).is_some_and(|error| error.is_refusal()) => {
                 self.request_restore(path, "").await.map_err(|_| error)
             }
             result => result,

@@ -170,7 +170,7 @@ impl FileServer for FtpFiles {
                 }
                 return Err(PartnerError::of_change(reply.error("STOR").into()));
             }
-            Err(error) if error.has_no_effect => return Err(PartnerError::NotDone(error)),
+            Err(error) if error.has_no_effect() => return Err(PartnerError::NotDone(error)),
             Err(error) => return Err(PartnerError::Failed(error)),
         };
         while let Some(bytes) = content.try_next().await? {

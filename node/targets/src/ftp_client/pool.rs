@@ -13,9 +13,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::session::{FtpSession, too_slow};
-use crate::TargetError;
 use crate::login_gate::LoginGate;
 use crate::settings::FtpTarget;
+use crate::{ErrorCause, TargetError};
 
 /// Time for which an idle connection is kept. It occupies one of the few places of a small server.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -114,7 +114,9 @@ impl FtpPool {
         let mut opened = None;
         if state.prefers_tls12 && !state.lacks_tls12 {
             match self.open(&[&rustls::version::TLS12]).await {
-                Err(error) if error.is_permanent && !error.is_login => state.lacks_tls12 = true,
+                Err(error) if error.is_permanent() && error.cause != ErrorCause::Login => {
+                    state.lacks_tls12 = true;
+                }
                 Err(error) => {
                     // A server may refuse the version by closing the connection.
                     state.prefers_tls12 = false;

@@ -97,10 +97,7 @@ impl FtpReply {
             _ if !self.is_refusal() => TargetError::temporary(text),
             500.. => TargetError::refusal(text),
             // A busy file or a full disk passes.
-            _ => TargetError {
-                has_no_effect: true,
-                ..TargetError::of_request(text)
-            },
+            _ => TargetError::of_request(text).with_no_effect(true),
         }
     }
 }
@@ -201,7 +198,9 @@ impl FtpSession {
         if target.tls == FtpTls::Explicit {
             let secured = await_reply(&failure, stream.into_secure(tls.clone(), &target.host)).await?;
             stream = secured.map_err(|reply| match reply.error("the request for TLS") {
-                error if error.is_refusal => TargetError::of_target(format!("{error}; check the field tls")),
+                error if error.is_refusal() => {
+                    TargetError::of_target(format!("{error}; check the field tls"))
+                }
                 error => error,
             })?;
         }
@@ -335,10 +334,7 @@ impl FtpSession {
         self.has_data_connection.store(false, Ordering::Relaxed);
         let begun = await_reply(&self.failure, self.stream.put_with_stream(path)).await;
         let is_sent = self.has_data_connection.load(Ordering::Relaxed);
-        let unsent = |error: TargetError| TargetError {
-            has_no_effect: true,
-            ..error
-        };
+        let unsent = |error: TargetError| error.with_no_effect(true);
         let begun = match begun {
             Ok(Err(reply)) if !is_sent => {
                 return Err(unsent(reply.error("the request for a data connection")));

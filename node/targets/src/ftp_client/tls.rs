@@ -220,7 +220,7 @@ impl AsyncTlsConnector for SessionTls {
         let connected = TlsConnector::from(Arc::clone(&self.config)).connect(name, stream);
         connected.await.map(Into::into).map_err(|error| {
             let mut cause = TargetError::from(OutboundError::of(&error));
-            if cause.is_permanent {
+            if cause.is_permanent() {
                 cause.text += "; check the fields port and tls";
             }
             self.failure.lock().get_or_insert(cause);

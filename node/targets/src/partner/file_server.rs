@@ -176,7 +176,7 @@ impl<S: FileServer> FilePartner<S> {
         // Another job may have been faster. Without a look-up, an existing directory looks like a forbidden one.
         match (self.shows_directory(path).await?, error) {
             (Some(true), _) | (None, FileError::Exists) => Ok(()),
-            (None, FileError::Failed(error)) if error.is_refusal => Ok(()),
+            (None, FileError::Failed(error)) if error.is_refusal() => Ok(()),
             (Some(false), FileError::Exists) => Err(PartnerError::NotDone(TargetError::of_object(format!(
                 "cannot create the directory /{path}: a file has this name"
             )))),

@@ -18,7 +18,7 @@ use futures::stream::BoxStream;
 
 use crate::admission::passive_error;
 use crate::filesystem::FileError;
-use crate::{OpenTarget, TargetError};
+use crate::{ErrorCause, ErrorEffect, OpenTarget, TargetError};
 
 pub(crate) use self::file_server::{Entries, FilePartner, FileServer};
 pub(crate) use self::gated::GatedPartner;
@@ -181,13 +181,13 @@ impl PartnerError {
     /// A refusal is [`Self::NotDone`], except for a rename whose outcome an SFTP server neither names nor shows.
     #[must_use]
     pub fn is_refusal(&self) -> bool {
-        matches!(self, Self::NotDone(error) | Self::Failed(error) if error.is_refusal)
+        matches!(self, Self::NotDone(error) | Self::Failed(error) if error.is_refusal())
     }
 
     /// Adds the request to the text, for example `delete /a`.
     pub(crate) fn naming(self, request: &str) -> Self {
         let named = |error: TargetError| {
-            let verdict = if error.is_refusal {
+            let verdict = if error.is_refusal() {
                 "the server refuses to"
             } else {
                 "cannot"
@@ -204,7 +204,7 @@ impl PartnerError {
 
     /// Converts the failure of a request that has certainly changed no file.
     pub(crate) fn not_done(error: TargetError) -> Self {
-        if error.is_login {
+        if error.cause == ErrorCause::Login {
             Self::Login(error.text)
         } else {
             Self::NotDone(error)
@@ -225,7 +225,7 @@ impl PartnerError {
     /// Only a request that the server has rejected is known to have no effect.
     pub(crate) fn of_change(error: FileError) -> Self {
         match error {
-            FileError::Failed(error) if !error.is_refusal && !error.has_no_effect => Self::Failed(error),
+            FileError::Failed(error) if error.effect == ErrorEffect::Unknown => Self::Failed(error),
             error => Self::without_effect(error),
         }
     }
@@ -235,7 +235,10 @@ impl PartnerError {
         match self {
             // Callers may repeat a refused operation.
             Self::NotDone(error) | Self::Failed(error) => Self::Failed(TargetError {
-                is_refusal: false,
+                effect: match error.effect {
+                    ErrorEffect::Unknown | ErrorEffect::Refused => ErrorEffect::Unknown,
+                    ErrorEffect::NotExecuted | ErrorEffect::RefusedWithoutEffect => ErrorEffect::NotExecuted,
+                },
                 ..error
             }),
             Self::Missing | Self::Exists | Self::Login(_) => {

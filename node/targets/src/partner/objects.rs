@@ -57,7 +57,7 @@ fn outcome(error: Error) -> PartnerError {
         return PartnerError::Exists;
     }
     match TargetError::from(error) {
-        error if error.has_no_effect => PartnerError::not_done(error),
+        error if error.has_no_effect() => PartnerError::not_done(error),
         error => PartnerError::Failed(error).into_failed(),
     }
 }
@@ -166,7 +166,7 @@ impl ObjectPartner {
             return Ok(());
         }
         match self.check_absent(location).await {
-            Err(PartnerError::NotDone(error)) if error.is_refusal => Ok(()),
+            Err(PartnerError::NotDone(error)) if error.is_refusal() => Ok(()),
             checked => checked,
         }
     }

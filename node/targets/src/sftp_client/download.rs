@@ -16,7 +16,7 @@ use super::remote_files::{OpenHandle, TRANSFERS_MAX_COUNT};
 use super::reply::{Reply, malformed};
 use super::requests::Request;
 use crate::filesystem::FileError;
-use crate::{ByteStream, PartnerError, TargetError};
+use crate::{ByteStream, ErrorEffect, PartnerError, TargetError};
 
 /// Shortest request after short replies. One tiny reply must not slow down the rest of the file.
 const STEP_MIN_BYTES: u64 = 4 << 10;
@@ -62,7 +62,7 @@ pub(super) fn read_to_end(file: OpenHandle, size: u64) -> ByteStream {
 
 /// Returns true if the server has sent a status, as opposed to a failure of the connection.
 fn is_answer(error: &FileError) -> bool {
-    !matches!(error, FileError::Failed(error) if !error.is_refusal && !error.has_no_effect)
+    !matches!(error, FileError::Failed(error) if error.effect == ErrorEffect::Unknown)
 }
 
 impl Download {

@@ -15,7 +15,7 @@ use super::connection::{ServerEvents, describe};
 use super::keys::decrypt_private_key;
 use super::reply::shorten;
 use super::requests::lost;
-use crate::{TargetCredentials, TargetError};
+use crate::{ErrorCause, TargetCredentials, TargetError};
 
 /// Questions of a login by dialogue. Each one gets a copy of the password.
 const PROMPTS_MAX_COUNT: usize = 8;
@@ -94,7 +94,7 @@ impl SessionEnd {
     /// Describes the end of a connection after its login, when no message concerns the credentials.
     pub(super) fn after_login(&self) -> TargetError {
         match self {
-            Self::Declined(error) if error.is_login => lost(),
+            Self::Declined(error) if error.cause == ErrorCause::Login => lost(),
             Self::Declined(error) | Self::Other(error) => error.clone(),
         }
     }

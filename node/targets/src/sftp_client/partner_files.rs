@@ -20,17 +20,17 @@ use super::reply::{Reply, malformed};
 use super::requests::Request;
 use crate::filesystem::{FileError, FileInfo, FileSystem};
 use crate::partner::{Entries, FileServer, ListingBudget, PROOF_MAX_COUNT};
-use crate::{ByteStream, PartnerError, TargetError};
+use crate::{ByteStream, ErrorCause, ErrorEffect, PartnerError, TargetError};
 
 /// Returns true if the server has rejected a request with a status that does not name the cause.
 fn is_unexplained(error: &FileError) -> bool {
-    matches!(error, FileError::Failed(error) if error.has_no_effect)
+    matches!(error, FileError::Failed(error) if error.has_no_effect())
 }
 
 /// Makes a refusal of a rejection without a cause.
 fn as_refusal(error: FileError) -> FileError {
     match error {
-        FileError::Failed(error) if error.has_no_effect => TargetError::refusal(error.text).into(),
+        FileError::Failed(error) if error.has_no_effect() => TargetError::refusal(error.text).into(),
         error => error,
     }
 }
@@ -52,7 +52,7 @@ impl RemoteFiles {
                 let found = entries.named.into_iter().find(|(listed, _)| listed == name);
                 found.map(|(_, info)| info).ok_or(FileError::Missing)
             }
-            Err(FileError::Failed(error)) if !error.is_transient() && !error.is_login => {
+            Err(FileError::Failed(error)) if !error.is_transient() && error.cause != ErrorCause::Login => {
                 Err(as_refusal(rejection))
             }
             Err(error) => Err(error),
@@ -80,7 +80,7 @@ impl RemoteFiles {
     /// Servers in front of object stores rename in steps, and may fail after some of them.
     async fn rename_error(&self, from: &str, error: FileError) -> PartnerError {
         match error {
-            FileError::Failed(error) if error.has_no_effect => {
+            FileError::Failed(error) if error.has_no_effect() => {
                 let refusal = TargetError::refusal(error.text);
                 match self.exists(from).await {
                     Ok(true) => PartnerError::NotDone(refusal),
@@ -106,7 +106,7 @@ impl RemoteFiles {
         let flags = WRITE | CREATE | if may_replace { TRUNCATE } else { EXCLUSIVE };
         match OpenHandle::open(session, &self.path(path), Some(flags)).await {
             Ok(file) => Ok(file),
-            Err(FileError::Failed(error)) if !error.is_refusal && !error.has_no_effect => {
+            Err(FileError::Failed(error)) if error.effect == ErrorEffect::Unknown => {
                 Err(PartnerError::Failed(error))
             }
             // Version 3 has no status for an existing path.
@@ -132,7 +132,7 @@ impl FileServer for RemoteFiles {
                 .request(Request::RealPath, |packet| put_string(packet, b"."));
             home = match request.await {
                 Ok(Reply::Names(mut names, _)) => names.pop().map(|(name, _)| name),
-                Err(FileError::Failed(error)) if !error.is_refusal && !error.has_no_effect => {
+                Err(FileError::Failed(error)) if error.effect == ErrorEffect::Unknown => {
                     return Err(error);
                 }
                 Ok(_) | Err(_) => None,

@@ -89,10 +89,8 @@ fn read_status(fields: &mut FieldReader<'_>) -> Result<Result<Reply, FileError>,
         code => {
             let text = format!("the SFTP server reports error {code}: {}", shorten(&text));
             // Mirrors wait as for a full disk. Flows find out what the rejection means.
-            Err(FileError::Failed(TargetError {
-                has_no_effect: !matches!(code, NO_CONNECTION | CONNECTION_LOST),
-                ..TargetError::temporary(text)
-            }))
+            let has_no_effect = !matches!(code, NO_CONNECTION | CONNECTION_LOST);
+            Err(TargetError::temporary(text).with_no_effect(has_no_effect).into())
         }
     })
 }

@@ -225,7 +225,7 @@ impl Mirror {
     /// Notes the failure of work that no missing file stands for, and that repeats by itself.
     fn note_background_failure(&mut self, error: &TransferError) -> Result<(), Error> {
         match error {
-            TransferError::Target(error) if error.is_target_wide => self.note_failure(error),
+            TransferError::Target(error) if error.is_target_wide() => self.note_failure(error),
             TransferError::Store(StoreError::Fenced) => return Err(Error::Fenced),
             TransferError::Target(_) | TransferError::Store(_) => self.last_error = error.to_string(),
             TransferError::Changed => {}

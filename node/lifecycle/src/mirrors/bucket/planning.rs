@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use filegrid_base::clock;
 use filegrid_base::error::Error;
+use filegrid_targets::ErrorCause;
 use filegrid_tree::{FileRow, RemoteContent, TreePath, View};
 
 use super::requests::Bucket;
@@ -171,11 +172,13 @@ impl Mirror {
         }
         let settled = match result {
             Ok(settled) => settled,
-            Err(TransferError::Target(error)) if error.is_changed && step.pending.attempts == 0 => {
+            Err(TransferError::Target(error))
+                if error.cause == ErrorCause::Changed && step.pending.attempts == 0 =>
+            {
                 return self.fail_file(path, error.text, Doubt::Existence, Duration::ZERO);
             }
             Err(error) => {
-                if matches!(&error, TransferError::Target(error) if error.is_refusal) {
+                if matches!(&error, TransferError::Target(error) if error.is_refusal()) {
                     self.bucket.next_probe.get_or_insert(
                         clock::monotonic() + retry_pause(step.pending.attempts.saturating_add(2), false),
                     );

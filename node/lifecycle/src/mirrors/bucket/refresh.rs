@@ -246,7 +246,7 @@ impl Mirror {
         self.bucket.status.refresh_error = Some(error.to_string());
         let state = &mut self.bucket.refresh;
         (state.touched, state.is_requested) = (None, true);
-        if !matches!(error, TransferError::Target(error) if error.is_target_wide) {
+        if !matches!(error, TransferError::Target(error) if error.is_target_wide()) {
             state.earliest = clock::monotonic() + FAILURE_PAUSE;
         }
         self.note_background_failure(error)

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use filegrid_base::metrics::{self, MirrorOutcome};
 use filegrid_jobs::Turn;
 use filegrid_store::{ChangeSource, JobRecord, RemoteFile, StoreError};
-use filegrid_targets::TargetError;
+use filegrid_targets::{ErrorCause, TargetError};
 use filegrid_tree::{BinPolicy, Command, FileRow, RemoteContent, RemoveKind, TreePath};
 
 use super::decision::{Decision, Sides};
@@ -152,7 +152,11 @@ impl Step {
                 let compared = has_sha256(&self.bucket.target, location, etag, sha256).await;
                 // An object that has changed since its HEAD request must not delay the file for an hour.
                 Ok(compared.map_err(|error| TargetError {
-                    is_permanent: false,
+                    cause: if error.is_permanent() {
+                        ErrorCause::Temporary
+                    } else {
+                        error.cause
+                    },
                     ..error
                 })?)
             }
