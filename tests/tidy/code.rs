@@ -31,7 +31,7 @@ pub(crate) fn own_readers(files: &[SourceFile]) -> Vec<Finding> {
         data_version.rs current_dir.rs resource_usage.rs";
     let mut findings = Vec::new();
     for file in files {
-        let is_program = ["loadtest", "node", "raft-meta", "tools", "trust"]
+        let is_program = ["loadtest", "node", "raft-meta", "tools"]
             .iter()
             .any(|name| file.path.starts_with(name) && file.path.contains("/src/"));
         let is_test = ["tests", "sim"].iter().any(|part| file.path.contains(part));
