@@ -7,6 +7,8 @@ use filegrid_jobs::JobKey;
 use filegrid_store::{forgotten_uses_row, uses_forgotten_at};
 use filegrid_tree::{AssociationId, FileRow};
 
+use super::bucket::BucketState;
+
 use super::mirror::Mirror;
 use super::rows::{
     ConflictKind, OUTDATED, ObjectRow, conflict_row, damaged_object, read_conflicts, read_paths,
@@ -14,7 +16,7 @@ use super::rows::{
 };
 use super::settings::stopped_reason;
 use crate::context::LifecycleContext;
-use crate::holders::{awaits_search, has_lost_tree, search_key};
+use crate::holders::{has_lost_tree, search_key};
 use crate::object_info::ObjectInfo;
 
 /// Conflicts that are noted or given up at a time.
@@ -23,6 +25,39 @@ const STEP_MAX_COUNT: usize = 250;
 ///
 /// A target that is down must not fill the disk.
 const COMPARISON_MAX_US: u64 = 3_600_000_000;
+
+impl BucketState {
+    /// Makes conflicts of some objects that the recovery found outdated. Returns true if more may follow.
+    ///
+    /// A refresh would otherwise serve them as the present files, and so hide the loss.
+    pub(super) fn note_outdated(&mut self, mirror: &mut Mirror) -> Result<bool, Error> {
+        let Some(after) = self.outdated_after.take() else {
+            return Ok(false);
+        };
+        let (view, decode) = (mirror.context.client.view(), |row: &[u8]| {
+            ObjectRow::decode(row).ok_or_else(damaged_object)
+        });
+        for (path, object) in read_paths(
+            view.as_ref(),
+            (mirror.key, OUTDATED),
+            Some(&after),
+            STEP_MAX_COUNT,
+            decode,
+        )? {
+            if mirror.object(&path)?.is_none() {
+                mirror.put_object(&path, &object)?;
+                mirror.rows.put(
+                    conflict_row(mirror.key, &path),
+                    ConflictKind::Outdated.encode(false),
+                );
+                mirror.progress.conflicts += 1;
+            }
+            mirror.rows.remove(row_key(mirror.key, OUTDATED, &path))?;
+            self.outdated_after = Some(path);
+        }
+        Ok(self.outdated_after.is_some())
+    }
+}
 
 impl Mirror {
     /// Returns the conflict of a path.
@@ -76,37 +111,6 @@ impl Mirror {
         self.progress.conflicts += 1;
         self.progress.newer += u64::from(shows_backup);
         Ok(())
-    }
-
-    /// Makes conflicts of some objects that the recovery found outdated. Returns true if more may follow.
-    ///
-    /// A refresh would otherwise serve them as the present files, and so hide the loss.
-    pub(super) fn note_outdated(&mut self) -> Result<bool, Error> {
-        let Some(after) = self.bucket.outdated_after.take() else {
-            return Ok(false);
-        };
-        let (view, decode) = (self.context.client.view(), |row: &[u8]| {
-            ObjectRow::decode(row).ok_or_else(damaged_object)
-        });
-        for (path, object) in read_paths(
-            view.as_ref(),
-            (self.key, OUTDATED),
-            Some(&after),
-            STEP_MAX_COUNT,
-            decode,
-        )? {
-            if self.object(&path)?.is_none() {
-                self.put_object(&path, &object)?;
-                self.rows.put(
-                    conflict_row(self.key, &path),
-                    ConflictKind::Outdated.encode(false),
-                );
-                self.progress.conflicts += 1;
-            }
-            self.rows.remove(row_key(self.key, OUTDATED, &path))?;
-            self.bucket.outdated_after = Some(path);
-        }
-        Ok(self.bucket.outdated_after.is_some())
     }
 
     /// Ends the links whose use an older `DATA` has forgotten.
@@ -173,31 +177,6 @@ impl Mirror {
         }
         Ok(())
     }
-
-    /// Returns true while the recovery has to search the target.
-    ///
-    /// Afterwards the mirror lists it, and adopts the objects.
-    pub(super) fn follow_search(&mut self) -> Result<bool, Error> {
-        let JobKey { association, id } = self.key;
-        let is_waiting = !self.rows.is_row_written(&search_key(association, id))
-            || awaits_search(self.context.client.view().as_ref(), association, id)?;
-        if is_waiting != self.progress.awaits_search {
-            self.listing = None;
-            if is_waiting {
-                self.progress.awaits_search = true;
-            } else {
-                // A search before this start knows nothing of the time for which `DATA` may have been a backup.
-                let until = if self.context.work.has_searched(association) {
-                    clock::now_us()
-                } else {
-                    self.history.last_gap_start()
-                };
-                self.progress.finish_search(until);
-                self.bucket.outdated_after = Some(String::new());
-            }
-        }
-        Ok(is_waiting)
-    }
 }
 
 /// Returns the reason why rules must remove nothing and flows must wait: they may be from a backup.
@@ -233,7 +212,8 @@ pub(crate) fn is_checking_age(context: &LifecycleContext, association: Associati
     let (view, started) = (context.client.view(), context.work.started);
     let is_checked = |key| {
         let progress = read_progress(view.as_ref(), key).ok().flatten();
-        progress.is_some_and(|progress| progress.checked_start == started && !progress.is_inspecting)
+        progress
+            .is_some_and(|progress| progress.checked_start == started && !progress.phase().is_inspecting())
     };
     clock::now_us().abs_diff(started) < COMPARISON_MAX_US
         && !running_mirrors(context, association).into_iter().all(is_checked)

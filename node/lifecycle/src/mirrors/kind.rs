@@ -15,6 +15,7 @@ use super::bucket::BucketStatus;
 use super::mirror::Mirror;
 use super::settings::{MirroredFiles, settings_of, stopped_reason};
 use super::status::{MirrorRequest, MirrorStatus, PublishedState};
+use super::task::MirrorTask;
 use crate::context::LifecycleContext;
 use crate::part_upload::abort_abandoned;
 use crate::upload::TransferError;
@@ -225,7 +226,7 @@ impl JobKind for MirrorKind {
         started: StartedWith,
     ) -> Result<(), Error> {
         let mirror = Mirror::open(&supervisor.kind, job, started).await?;
-        mirror.run(supervisor).await
+        MirrorTask::new(mirror).run(supervisor).await
     }
 
     fn health(supervisor: &Supervisor<Self>, key: JobKey) -> Result<JobHealth, Error> {

@@ -1,11 +1,4 @@
-//! A running mirror: a task that owns the state of one mirror.
-//!
-//! 1. Events tell which files and directories have changed (`reading.rs`). The mirror notes them as missing, together
-//!    with its position in the events.
-//! 2. For each missing file it compares the tree as it is now with the object that it knows, and lets the target do the
-//!    rest (`steps.rs`). So a step can be repeated at any time.
-//! 3. All changed rows are written together, before and after the requests for a file. A crash repeats only the
-//!    requests since the last write.
+//! State of a running mirror that all modes share.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,55 +6,43 @@ use std::time::{Duration, Instant};
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_common::registry::{Registry, ResourceKind};
-use filegrid_files::limits::EVENTS_STEP_TIMEOUT;
 use filegrid_jobs::rows::{encode, remove_rows};
-use filegrid_jobs::{Job, JobKey, RowBuffer, Signal, Supervisor, Turns};
+use filegrid_jobs::{Job, JobKey, RowBuffer, Turns};
 use filegrid_store::Consumer;
 use filegrid_targets::TargetSettings;
 use filegrid_tree::{AssociationId, TreePath};
-use futures::future::{LocalBoxFuture, pending};
-use futures::stream::{BoxStream, FuturesUnordered};
-use futures::{FutureExt as _, StreamExt as _};
-use object_store::ObjectMeta;
-use tokio::task::yield_now;
-use tokio::time::{MissedTickBehavior, interval, sleep_until, timeout};
+use futures::FutureExt as _;
+use futures::future::LocalBoxFuture;
+use futures::stream::FuturesUnordered;
 use uuid::Uuid;
 
-use super::bucket::BucketState;
+use super::bucket::BucketStatus;
 use super::kind::{MirrorKind, StartedWith};
 use super::missing_files::{Doubt, MissingFile, MissingFiles};
 use super::pace::Pace;
+use super::phase::Input;
 use super::progress::Progress;
 use super::round_gate::RoundGate;
 use super::rows::{
     ObjectRow, damaged_object, missing_row, object_row, progress_row, read_missing, read_progress,
 };
 use super::settings::{MirrorMode, MirrorSettings, MirroredFiles, settings_of};
-use super::status::{MirrorRequest, Snapshot};
-use crate::backups::ROUND_POLL;
+use super::status::Snapshot;
+use super::task::ModeState;
+use super::touched::TouchedPaths;
 use crate::context::LifecycleContext;
 use crate::history::DataHistory;
 use crate::upload::Refusals;
 
-/// Interval of periodic work, such as the check if all files have to be compared again.
-const TICK: Duration = Duration::from_secs(5);
 /// Shortest interval between two writes to the log: more would wake the disk for each small file.
 const WRITE_INTERVAL: Duration = Duration::from_millis(20);
 /// Shortest interval between two updates of the status while the mirror is busy.
 const STATUS_INTERVAL: Duration = Duration::from_millis(100);
 /// Missing files that wait for their turns. Beyond, the mirror reads no further changes.
 const QUEUED_MAX_COUNT: usize = 256;
-/// Interval at which a mirror notices that the recovery has searched its target.
-const SEARCH_POLL: Duration = Duration::from_millis(250);
-/// Interval at which a mirror notices that its stopped target may log in again.
-const REPAIR_POLL: Duration = Duration::from_secs(1);
-/// Time that a stop waits for requests in flight. Others are repeated after the start.
-const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Notes the result of concurrent work in the state of the mirror.
-pub(super) type Finished = Box<dyn FnOnce(&mut Mirror) -> Result<(), Error>>;
-/// Item of a listing.
-pub(super) type Listed = object_store::Result<ObjectMeta>;
+pub(super) type Finished = Box<dyn FnOnce(&mut Mirror, &mut ModeState) -> Result<(), Error>>;
 
 /// State of a running mirror.
 pub(super) struct Mirror {
@@ -79,14 +60,9 @@ pub(super) struct Mirror {
     pub(super) missing: MissingFiles,
     pub(super) pace: Pace,
     pub(super) gate: RoundGate,
-    /// Unused in other modes.
-    pub(super) bucket: BucketState,
+    pub(super) touched: TouchedPaths,
     pub(super) refusals: Refusals,
-    /// A version of the registry, and true if another association mirrors to the same place in it.
-    pub(super) neighbour: Option<(u64, bool)>,
     pub(super) transfers: FuturesUnordered<LocalBoxFuture<'static, Finished>>,
-    /// Objects of the target, while it is listed.
-    pub(super) listing: Option<BoxStream<'static, Listed>>,
     /// True if there may be events that the mirror has not read.
     pub(super) has_unread: bool,
     /// Sequence of the last event at the start.
@@ -99,10 +75,10 @@ pub(super) struct Mirror {
     pub(super) failing_since: Option<i64>,
     /// True if a refused login had stopped the target at the last failure.
     pub(super) awaits_repair: bool,
-    next_write: Instant,
+    pub(super) next_write: Instant,
     /// Encoded progress that was written last.
     written: Vec<u8>,
-    next_status: Instant,
+    pub(super) next_status: Instant,
     pub(super) oldest: Option<i64>,
     /// Number of recoveries whose files are being compared, or were.
     recoveries: u64,
@@ -136,10 +112,8 @@ impl Mirror {
         };
         if progress.settings.as_ref().is_some_and(has_other_objects) {
             remove_rows(&context.events, Consumer::Mirror, key).await?;
-            progress = Progress {
-                relocated_start: context.work.started,
-                ..Progress::default()
-            };
+            progress = Progress::default();
+            progress.relocated_start = context.work.started;
         }
         let target = target_settings(&context.registrar.current(), key.association, settings.target);
         let has_same_address = match (&target, &progress.target) {
@@ -155,11 +129,11 @@ impl Mirror {
         }
         if progress.settings.is_none() {
             progress.cursor = context.events.enable(association).await?;
-            progress.begin_listing(false);
+            progress.apply(Input::List);
         } else if progress.home != home || !has_same_address {
             // Another node may have changed the objects, or the target has others now.
             progress.checked_start = 0;
-            progress.begin_listing(false);
+            progress.apply(Input::List);
         } else if progress.checked_start != context.work.started {
             let was_copy = progress
                 .settings
@@ -171,7 +145,7 @@ impl Mirror {
             // A run that was dropped may still have a commit in the queue.
             context.events.wait_for_writes(association).await?;
             progress.bucket.is_active = true;
-            progress.begin_listing(false);
+            progress.apply(Input::List);
         }
         // The settings may have changed, and a recovery may have added files meanwhile.
         progress.compare_again();
@@ -183,7 +157,7 @@ impl Mirror {
         let mut mirror = Self {
             last_event_at_start: context.events.last(association)?,
             missing: load_missing(&context, key)?,
-            bucket: BucketState::new(&context, key),
+            touched: TouchedPaths::default(),
             gate: RoundGate::default(),
             late_contacts: 0,
             rows: RowBuffer::new(&context.events, key.association),
@@ -198,9 +172,9 @@ impl Mirror {
             progress,
             pace: Pace::new(),
             refusals: Refusals::default(),
-            neighbour: None,
+
             transfers: FuturesUnordered::new(),
-            listing: None,
+
             has_unread: true,
             needs_turn: false,
             last_error: String::new(),
@@ -213,90 +187,8 @@ impl Mirror {
             recoveries: job.status().recoveries,
         };
         mirror.note_interrupted()?;
-        mirror.publish(now);
+
         Ok(mirror)
-    }
-
-    /// Copies files until the job must stop, or has new settings.
-    pub(super) async fn run(mut self, supervisor: &Supervisor<MirrorKind>) -> Result<(), Error> {
-        let slice = supervisor.time_slice(self.key.association);
-        let mut freed = self.requests.freed();
-        let mut ticks = interval(TICK);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        loop {
-            slice.renew().await;
-            let (has_more, wake) = self.advance()?;
-            if std::mem::take(&mut self.bucket.has_unannounced) {
-                super::note_unannounced(supervisor, self.key);
-            }
-            let can_list = self.has_room();
-            tokio::select! {
-                biased;
-                signal = self.job.next_signal() => match signal {
-                    Signal::Stop | Signal::NewSettings(_) => return self.close().await,
-                    Signal::Request(request) => self.serve(request)?,
-                    Signal::Events => self.note_events(),
-                    Signal::Notice(_) => {}
-                },
-                _ = ticks.tick() => self.tick()?,
-                written = self.rows.written() => self.note_written(written)?,
-                Some(finished) = self.transfers.next() => self.note_finished(finished)?,
-                listed = next_listed(self.listing.as_mut()), if can_list => self.note_listed(listed)?,
-                _ = freed.changed(), if self.needs_turn => {}
-                () = sleep_until(wake.into()) => {}
-                // Yield to other tasks.
-                () = yield_now(), if has_more => {}
-            }
-        }
-    }
-
-    /// Does the next bounded part of the work.
-    ///
-    /// Returns true if it can continue at once, and otherwise the time at which it must.
-    fn advance(&mut self) -> Result<(bool, Instant), Error> {
-        let now = clock::monotonic();
-        let mut wake = now + TICK;
-        if self.awaits_repair {
-            wake = now + REPAIR_POLL;
-            if self.may_log_in() {
-                self.awaits_repair = false;
-                self.pace.end_pause();
-                self.missing.retry_all();
-            }
-        }
-        wake = wake.min(self.missing.make_due(now).unwrap_or(wake));
-        let mut has_more = false;
-        // Under old settings nothing is done: the mirror is about to start again.
-        let may_run = self.job.has_settings(&self.started);
-        if self.is_bucket() {
-            has_more = self.measure_bucket(now)?;
-            wake = wake.min(self.bucket.next_measurement);
-        }
-        if self.follow_search()? {
-            wake = wake.min(now + SEARCH_POLL);
-        } else if may_run && self.pace.active_max_count(now) > 0 {
-            if self.has_room() {
-                has_more |= self.read_changes()?;
-                if self.gate.is_waiting() {
-                    wake = wake.min(now + ROUND_POLL);
-                }
-            }
-            has_more |= if self.is_bucket() {
-                self.advance_bucket(now)?
-            } else {
-                self.begin_steps(now)?
-            };
-        } else if let Some(end) = self.pace.paused_until().filter(|end| *end > now) {
-            wake = wake.min(end);
-        }
-        self.begin_write(now, false)?;
-        if !self.rows.is_writing() && !self.rows.is_written() {
-            wake = wake.min(self.next_write);
-        }
-        if self.transfers.is_empty() || now >= self.next_status {
-            self.publish(now);
-        }
-        Ok((has_more, wake))
     }
 
     pub(super) fn may_log_in(&self) -> bool {
@@ -314,25 +206,13 @@ impl Mirror {
     pub(super) fn spawn<T: 'static>(
         &mut self,
         work: impl Future<Output = T> + 'static,
-        finish: impl FnOnce(&mut Self, T) -> Result<(), Error> + 'static,
+        finish: impl FnOnce(&mut Self, &mut ModeState, T) -> Result<(), Error> + 'static,
     ) {
-        let finished = |result| -> Finished { Box::new(move |mirror| finish(mirror, result)) };
+        let finished = |result| -> Finished { Box::new(move |mirror, mode| finish(mirror, mode, result)) };
         self.transfers.push(Box::pin(work.map(finished)));
     }
 
-    fn note_finished(&mut self, finished: Finished) -> Result<(), Error> {
-        let (mut next, end) = (Some(finished), clock::monotonic() + EVENTS_STEP_TIMEOUT);
-        while let Some(finish) = next {
-            finish(self)?;
-            if clock::monotonic() >= end {
-                break;
-            }
-            next = self.transfers.next().now_or_never().flatten();
-        }
-        Ok(())
-    }
-
-    fn note_events(&mut self) {
+    pub(super) fn note_events(&mut self) {
         self.has_unread = true;
         let recoveries = self.job.status().recoveries;
         if std::mem::replace(&mut self.recoveries, recoveries) != recoveries {
@@ -340,50 +220,28 @@ impl Mirror {
         }
     }
 
-    fn serve(&mut self, request: MirrorRequest) -> Result<(), Error> {
-        match request {
-            MirrorRequest::ConfirmDeletes => {
-                self.progress.safety_stop.confirm();
-                self.confirm_removals();
-                self.progress.compare_again();
-            }
-            MirrorRequest::Verify => {
-                self.listing = None;
-                self.progress.begin_listing(true);
-            }
-            MirrorRequest::Recover if !self.is_bucket() => self.request_search()?,
-            MirrorRequest::Overwrite | MirrorRequest::Recover => {
-                self.progress.overwriting = Some(String::new());
-                self.progress.bucket.keeps_objects = request == MirrorRequest::Recover;
-            }
-            MirrorRequest::Refresh(path) => self.request_refresh(path.as_ref().map(TreePath::as_str))?,
-            MirrorRequest::Inspect(object) => self.inspect(&object)?,
-        }
-        Ok(())
-    }
-
     /// Does periodic work.
-    fn tick(&mut self) -> Result<(), Error> {
+    pub(super) fn tick(&mut self, mode: &mut ModeState) -> Result<(), Error> {
         let now = clock::monotonic();
         self.has_unread = true;
-        self.oldest = self.missing.oldest().or(self.bucket.backlog.since());
+        self.oldest = self.missing.oldest().or(mode.backlog_since());
         // No target knows the primary, so a former primary may have sent one more request when it woke up.
         let late_contacts = self.context.registrar.registry().late_contacts();
         if std::mem::replace(&mut self.late_contacts, late_contacts) != late_contacts {
-            self.listing = None;
+            mode.drop_listing();
             self.progress.begin_check(self.settings.mode == MirrorMode::Copy);
         }
-        if !self.progress.is_listing && self.progress.is_inspecting {
-            self.progress.is_inspecting = self.missing.has_unexpected();
+        if self.progress.phase().is_inspecting() && !self.missing.has_unexpected() {
+            self.progress.apply(Input::Inspected);
         }
         if self.progress.has_unlisted && self.missing.len() == 0 {
             self.progress.compare_again();
         }
         if self.progress.is_comparison_due(clock::now_ms()) {
-            self.progress.begin_comparison();
+            self.progress.apply(Input::Compare);
         }
         let is_idle = self.missing.queued_count() == 0 && self.transfers.is_empty();
-        if is_idle && self.progress.full.is_none() && self.progress.is_compared() {
+        if is_idle && self.progress.full().is_none() && self.progress.is_compared() {
             self.progress.safety_stop.caught_up();
             if self.missing.len() == 0 {
                 self.progress.moves.clear();
@@ -403,7 +261,7 @@ impl Mirror {
 
     /// Removes an object that the target no longer has.
     pub(super) fn remove_object(&mut self, path: &str) -> Result<(), Error> {
-        self.bucket.refresh.note_touched(path);
+        self.touched.note(path);
         self.remove_conflict(path)?;
         if let Some(object) = self.object(path)? {
             self.progress.objects = self.progress.objects.saturating_sub(1);
@@ -428,7 +286,7 @@ impl Mirror {
     }
 
     /// Begins to write the changed rows. A position that has only skipped events waits for `is_tick`.
-    fn begin_write(&mut self, now: Instant, is_tick: bool) -> Result<(), Error> {
+    pub(super) fn begin_write(&mut self, now: Instant, is_tick: bool) -> Result<(), Error> {
         if self.rows.is_writing()
             || (now < self.next_write && !is_tick)
             || (self.rows.is_written() && !is_tick)
@@ -442,7 +300,7 @@ impl Mirror {
         Ok(())
     }
 
-    fn put_progress(&mut self) -> Result<(), Error> {
+    pub(super) fn put_progress(&mut self) -> Result<(), Error> {
         self.progress.missing = self.missing.len();
         let progress = encode(&self.progress)?;
         if progress != self.written {
@@ -452,7 +310,7 @@ impl Mirror {
         Ok(())
     }
 
-    fn note_written(&self, result: Result<(), Error>) -> Result<(), Error> {
+    pub(super) fn note_written(&self, result: Result<(), Error>) -> Result<(), Error> {
         match result {
             Ok(()) | Err(Error::Fenced) => result,
             // Metrics and the log already report the cause.
@@ -463,7 +321,7 @@ impl Mirror {
         }
     }
 
-    fn publish(&mut self, now: Instant) {
+    pub(super) fn publish(&mut self, mode: &ModeState, now: Instant) {
         self.next_status = now + STATUS_INTERVAL;
         self.context
             .targets
@@ -472,28 +330,15 @@ impl Mirror {
         let snapshot = Snapshot {
             progress: self.progress.clone(),
             oldest: self.oldest,
-            bucket: self.bucket.status.clone(),
+            bucket: match mode {
+                ModeState::OneWay(_) => BucketStatus::default(),
+                ModeState::Bucket(state) => state.status.clone(),
+            },
             last_error: self.last_error.clone(),
             failing_since: self.failing_since,
             recoveries: self.recoveries,
         };
         self.job.status().last = Some((self.started.clone(), snapshot));
-    }
-
-    /// Waits for requests in flight, and stores the state.
-    async fn close(mut self) -> Result<(), Error> {
-        let finished = async {
-            while let Some(finished) = self.transfers.next().await {
-                self.note_finished(finished)?;
-            }
-            Ok::<(), Error>(())
-        };
-        // Large uploads continue after the start.
-        let finished = timeout(STOP_TIMEOUT, finished).await;
-        finished.unwrap_or(Ok(()))?;
-        self.put_progress()?;
-        self.rows.flush(usize::MAX).await;
-        Ok(())
     }
 }
 
@@ -511,14 +356,6 @@ impl LifecycleContext {
                     .note_bucket_mirror(mirror.id, progress.bucket.is_active);
             }
         }
-    }
-}
-
-/// Returns the next object of a listing; `None` at its end. Never ends without a listing.
-async fn next_listed(listing: Option<&mut BoxStream<'static, Listed>>) -> Option<Listed> {
-    match listing {
-        Some(listing) => listing.next().await,
-        None => pending().await,
     }
 }
 

@@ -7,14 +7,15 @@
 //! | module | contents |
 //! |---|---|
 //! | `kind` | settings that restart a mirror; limits and metrics of all mirrors |
-//! | `mirror`, `reading`, `steps` | a running mirror: its loop, the search for changes, and the steps for each file |
+//! | `task`, `mirror` | a running mirror: its loop, and the state that all modes share |
+//! | `phase` | order of searches, listings and comparisons, without I/O |
+//! | `reading`, `steps` | the search for changes, and the turn of each changed file |
+//! | `one_way`, `bucket` | the modes, each with its own state, steps and listings |
 //! | `settings` | settings, and the files that a mirror copies |
-//! | `event_effect`, `comparison`, `next_step` | decisions without I/O |
-//! | `ownership`, `conflicts` | objects that are not the mirror's to replace, or newer than `DATA` |
+//! | `event_effect`, `comparison`, `touched` | changed paths, without I/O |
+//! | `conflicts` | objects that are not the mirror's to replace, or newer than `DATA` |
 //! | `missing_files`, `pace`, `round_gate` | order and speed, and events that wait for the backup |
 //! | `safety_stop` | limit of deletes |
-//! | `transfer` | requests to the target |
-//! | `bucket` | the mode in which the bucket holds the files; it replaces `next_step`, `ownership` and `transfer` |
 //! | `rows`, `progress`, `status` | stored state, and what users see of it |
 //! | `saved` | that state in a backup, as a restore reads it |
 
@@ -26,9 +27,9 @@ mod event_effect;
 mod kind;
 mod mirror;
 mod missing_files;
-mod next_step;
-mod ownership;
+mod one_way;
 mod pace;
+mod phase;
 mod progress;
 mod reading;
 mod round_gate;
@@ -38,7 +39,8 @@ mod saved;
 mod settings;
 mod status;
 mod steps;
-mod transfer;
+mod task;
+mod touched;
 
 use std::sync::Arc;
 

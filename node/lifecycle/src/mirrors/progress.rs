@@ -8,6 +8,7 @@ use uuid::Uuid;
 
 use super::bucket::BucketProgress;
 use super::comparison::Comparison;
+use super::phase::{Depth, Input, Inspection, ListingKind, Phase, Purpose, Stage, Transition};
 use super::safety_stop::SafetyStop;
 use super::settings::{MirrorMode, MirrorSettings};
 
@@ -21,6 +22,8 @@ const COMPARISON_INTERVAL_MS: i64 = 24 * HOUR_MS;
 const MOVES_MAX_COUNT: usize = 32;
 
 /// Progress of a mirror.
+///
+/// The private fields are the stored form of its [`Phase`]. Only [`Progress::apply`] writes the flags among them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Progress {
@@ -44,16 +47,14 @@ pub(super) struct Progress {
     pub directories: VecDeque<Comparison>,
     /// Old paths and IDs of the directories that were moved since the mirror was idle.
     pub moves: VecDeque<(String, Uuid)>,
-    /// Comparison of all files.
-    pub full: Option<Comparison>,
+    /// Comparison of all files, in [`Stage::Comparing`].
+    full: Option<Comparison>,
     /// Time of the end of the last such comparison, in Unix milliseconds.
     pub compared_at: i64,
     /// Number of the last listing of the target.
     pub listing: u32,
-    /// True until that listing is complete. A comparison of all files follows.
-    pub is_listing: bool,
-    /// True if a user has requested the listing, which then also finds objects of deleted files.
-    pub is_verification: bool,
+    is_listing: bool,
+    is_verification: bool,
     /// Time of the end of the last verification.
     pub verified_at: Option<i64>,
     /// Number of files that the mirror does not copy, at the last comparison of all files.
@@ -64,26 +65,22 @@ pub(super) struct Progress {
     pub has_unlisted: bool,
     /// True if the target may have objects below the prefix for which the mirror has no rows.
     pub has_unknown_objects: bool,
-    /// True if the running listing leaves objects missing that others have removed.
-    pub keeps_unlisted: bool,
+    keeps_unlisted: bool,
     /// Start of the node during which the last listing has ended, in Unix microseconds.
     pub checked_start: u64,
     /// Start of the node during which the mirror has got another place, in Unix microseconds.
     pub relocated_start: u64,
-    /// True from a listing until the mirror has looked at all objects that it did not expect.
-    pub is_inspecting: bool,
+    is_inspecting: bool,
     /// Number of objects that stay as they are until a user decides.
     pub conflicts: u64,
     /// Number of those that show that the node has started from a backup.
     pub newer: u64,
     /// Path after which conflicts are still to be given up, as a user has requested.
     pub overwriting: Option<String>,
-    /// True while the recovery has to search the target.
-    pub awaits_search: bool,
+    awaits_search: bool,
     /// End of the last such search, in Unix microseconds.
     pub searched_until: u64,
-    /// True from then until the target is listed.
-    pub is_after_search: bool,
+    is_after_search: bool,
     /// Deletes of the last hour.
     pub safety_stop: SafetyStop,
     /// Further progress of a bucket mirror.
@@ -111,82 +108,130 @@ impl Progress {
         self.directories.push_back(comparison);
     }
 
-    /// Lists the target, and then compares all files.
-    pub(super) fn begin_listing(&mut self, is_verification: bool) {
-        self.listing += 1;
-        self.is_listing = true;
-        self.is_verification |= is_verification;
-        self.foreign = 0;
-        self.has_unknown_objects = false;
-        self.keeps_unlisted = false;
-        self.is_inspecting = true;
-        self.full = None;
+    /// Returns the phase.
+    pub(super) fn phase(&self) -> Phase {
+        let purpose = if self.is_verification {
+            Purpose::Verification
+        } else {
+            Purpose::Routine
+        };
+        let inspection = if self.is_inspecting {
+            Inspection::Open
+        } else {
+            Inspection::Done
+        };
+        let stage = match (self.is_listing, &self.full) {
+            (true, _) if self.is_after_search => Stage::Listing(ListingKind::Adoption, purpose),
+            (true, _) if self.keeps_unlisted => Stage::Listing(ListingKind::Check, purpose),
+            (true, _) => Stage::Listing(ListingKind::Repair, purpose),
+            (false, Some(full)) if full.with_content => Stage::Comparing(Depth::Content, purpose, inspection),
+            (false, Some(full)) if full.is_after_listing => {
+                Stage::Comparing(Depth::Listing, purpose, inspection)
+            }
+            (false, Some(_)) => Stage::Comparing(Depth::Rows, purpose, inspection),
+            (false, None) => Stage::Following(inspection),
+        };
+        if self.awaits_search {
+            Phase::AwaitingSearch(stage)
+        } else {
+            Phase::Active(stage)
+        }
+    }
+
+    /// Enters the phase that follows an input.
+    pub(super) fn apply(&mut self, input: Input) {
+        self.enter(self.phase().next(input));
+    }
+
+    fn enter(&mut self, Transition { phase, starts_over }: Transition) {
+        self.awaits_search = phase.awaits_search();
+        self.is_listing = phase.is_listing();
+        self.is_after_search = phase.is_adopting();
+        self.is_verification = phase.is_verification();
+        self.is_inspecting = phase.is_inspecting();
+        match phase.stage() {
+            Stage::Listing(kind, _) if starts_over => {
+                self.keeps_unlisted = kind == ListingKind::Check;
+                self.full = None;
+                self.listing += 1;
+                self.foreign = 0;
+                self.has_unknown_objects = false;
+            }
+            Stage::Comparing(depth, ..) if starts_over => {
+                self.full = Some(Comparison {
+                    is_after_listing: depth >= Depth::Listing,
+                    with_content: depth >= Depth::Content,
+                    ..Comparison::default()
+                });
+                self.has_unlisted = false;
+                self.safety_stop.begin_comparison();
+            }
+            Stage::Listing(..) | Stage::Comparing(..) => {}
+            Stage::Following(_) => self.full = None,
+        }
+    }
+
+    /// Returns the comparison of all files, while it runs.
+    pub(super) fn full(&self) -> Option<&Comparison> {
+        self.full.as_ref()
+    }
+
+    /// Notes how far that comparison has come.
+    pub(super) fn advance_comparison(&mut self, comparison: Comparison) {
+        if let Some(full) = &mut self.full {
+            full.after = comparison.after;
+            full.excluded = comparison.excluded;
+        }
+    }
+
+    /// Returns the progress without unfinished work and without the totals of the objects.
+    pub(super) fn without_work(self) -> Self {
+        Self {
+            settings: self.settings,
+            root: self.root,
+            target: self.target,
+            listing: self.listing,
+            safety_stop: self.safety_stop,
+            bucket: self.bucket,
+            ..Self::default()
+        }
     }
 
     /// Lists the target after a start of the node, whose data may be older than the objects.
     ///
-    /// With `never_deletes`, another copy of the data cannot have removed objects. The programs that have done so, such
-    /// as the receiver of the files, must not get them again after each start.
+    /// With `never_deletes`, another copy of the data cannot have removed objects.
     pub(super) fn begin_check(&mut self, never_deletes: bool) {
-        let is_after_listing = self.full.as_ref().is_some_and(|full| full.is_after_listing);
-        let is_unfinished = is_after_listing || (self.is_listing && !self.keeps_unlisted);
-        self.begin_listing(false);
-        self.keeps_unlisted = never_deletes && !is_unfinished;
-        self.compare_again();
-    }
-
-    /// Notes that the recovery has searched the target, whose objects the mirror then adopts.
-    pub(super) fn finish_search(&mut self, until_us: u64) {
-        self.awaits_search = false;
-        self.searched_until = until_us;
-        self.is_after_search = true;
-        self.begin_listing(false);
+        self.apply(if never_deletes { Input::Check } else { Input::List });
         self.compare_again();
     }
 
     /// Notes that the target is listed.
     pub(super) fn finish_listing(&mut self, has_metadata: bool, started: u64) {
-        self.is_listing = false;
-        self.is_after_search = false;
         self.checked_start = started;
-        self.begin_comparison();
-        if let Some(full) = &mut self.full {
-            full.is_after_listing = !self.bucket.is_active && (!self.keeps_unlisted || self.conflicts > 0);
-            // Other targets verify checksums themselves, and their entity tags show each change.
-            full.with_content = self.is_verification && !has_metadata;
-        }
-    }
-
-    /// Compares all files.
-    pub(super) fn begin_comparison(&mut self) {
-        // One that begins again still has to do the work of a listing before it.
-        let interrupted = self.full.take().unwrap_or_default();
-        self.full = Some(Comparison {
-            is_after_listing: interrupted.is_after_listing,
-            with_content: interrupted.with_content,
-            ..Comparison::default()
+        self.apply(if self.bucket.is_active {
+            Input::Refreshed
+        } else {
+            Input::Listed {
+                has_metadata,
+                has_conflicts: self.conflicts > 0,
+            }
         });
-        self.has_unlisted = false;
-        self.safety_stop.begin_comparison();
     }
 
     /// Compares all files, of which some may have changed unnoticed.
     pub(super) fn compare_again(&mut self) {
         self.compared_at = 0;
-        // A listing is followed by a comparison.
-        if !self.is_listing {
-            self.begin_comparison();
-        }
+        self.apply(Input::Compare);
     }
 
     /// Notes that all files were compared.
     pub(super) fn finish_comparison(&mut self, excluded: u64, now_ms: i64) {
-        self.full = None;
         self.excluded = excluded;
         self.compared_at = now_ms;
-        if std::mem::take(&mut self.is_verification) {
+        if self.phase().is_verification() {
             self.verified_at = Some(now_ms);
         }
+        self.apply(Input::Compared);
     }
 
     /// Returns true if all files were compared, and no directory has changed since then.
@@ -208,7 +253,7 @@ impl Progress {
         };
         // The clock may have been set back.
         let is_recent = (0..interval_ms).contains(&now_ms.saturating_sub(self.compared_at));
-        self.full.is_none() && !self.is_listing && !is_recent
+        matches!(self.phase().stage(), Stage::Following(_)) && !is_recent
     }
 }
 
@@ -222,7 +267,7 @@ mod tests {
     fn all_files_are_compared_each_day() {
         let mut progress = Progress::default();
         assert!(progress.is_comparison_due(NOW_MS));
-        progress.begin_comparison();
+        progress.apply(Input::Compare);
         assert!(!progress.is_comparison_due(NOW_MS));
         progress.finish_comparison(3, NOW_MS);
         assert_eq!((progress.excluded, progress.verified_at), (3, None));
@@ -237,14 +282,14 @@ mod tests {
     #[test]
     fn a_verification_lists_and_compares() {
         let mut progress = Progress::default();
-        progress.begin_listing(true);
+        progress.apply(Input::Verify);
         assert!(!progress.is_comparison_due(NOW_MS));
         progress.finish_listing(false, 1);
         let full = progress.full.clone().unwrap();
         assert!(full.is_after_listing && full.with_content);
         progress.finish_comparison(0, NOW_MS);
         assert_eq!(progress.verified_at, Some(NOW_MS));
-        progress.begin_listing(false);
+        progress.apply(Input::List);
         progress.finish_listing(false, 1);
         assert!(!progress.full.unwrap().with_content);
     }
@@ -256,7 +301,7 @@ mod tests {
         assert!(progress.is_compared());
         progress.compare_again();
         assert!(progress.full.is_some() && !progress.is_compared());
-        progress.begin_listing(false);
+        progress.apply(Input::List);
         progress.compare_again();
         assert!(progress.full.is_none());
     }
@@ -271,11 +316,24 @@ mod tests {
         };
         let mut progress = Progress::default();
         assert!(restores(&mut progress, false) && !restores(&mut progress, true));
-        progress.begin_listing(true);
+        progress.apply(Input::Verify);
         assert!(
             restores(&mut progress, true),
             "the start has interrupted a verification"
         );
+    }
+
+    #[test]
+    fn each_phase_is_read_as_it_was_stored() {
+        for phase in crate::mirrors::phase::tests::all_phases() {
+            let mut progress = Progress::default();
+            progress.enter(Transition {
+                phase,
+                starts_over: true,
+            });
+            let row = serde_json::to_string(&progress).unwrap();
+            assert_eq!(serde_json::from_str::<Progress>(&row).unwrap().phase(), phase);
+        }
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Finds the files whose objects may differ: by events, by comparisons, and by listings of the target.
+//! Finds the files whose objects may differ: by events, and by comparisons with the rows of the objects.
 
 use std::ops::ControlFlow;
 
@@ -7,28 +7,21 @@ use filegrid_base::error::Error;
 use filegrid_files::events::directory_path;
 use filegrid_files::limits::{EVENTS_STEP_MAX_COUNT, EVENTS_STEP_TIMEOUT};
 use filegrid_store::{StoreError, StoredEvent};
-use filegrid_targets::TargetError;
 use filegrid_tree::{EventKind, FileRow, Row, TreePath, View, lookup, walk};
-use futures::{FutureExt as _, StreamExt as _};
-use object_store::ObjectMeta;
 use uuid::Uuid;
 
 use super::comparison::{Comparison, Page, join};
 use super::event_effect::ChangedPaths;
-use super::mirror::{Listed, Mirror};
+use super::mirror::Mirror;
 use super::missing_files::{Doubt, MissingFile};
-use super::rows::{ObjectRow, object_row, path_key, path_of, read_objects};
+use super::rows::{ObjectRow, path_key, path_of, read_objects};
 use super::settings::MirrorMode;
-use crate::history::CLOCK_OFFSET_MAX_MS;
-use crate::object_info::plain_etag;
-use crate::upload::location_of;
+use super::task::ModeState;
 
 /// Changed directories that wait for their comparison. Beyond, the mirror reads no further events.
 const DIRECTORIES_MAX_COUNT: usize = 16;
 /// Length of the paths that are compared at a time. Earlier versions have stored very long ones.
 const COMPARED_MAX_BYTES: usize = 256 << 10;
-/// Objects of a listing that are read at a time.
-const LISTED_MAX_COUNT: usize = 250;
 
 /// A file as a comparison reads it.
 struct TreeFile {
@@ -41,12 +34,9 @@ struct TreeFile {
 
 impl Mirror {
     /// Reads some further changes. Returns true if there are more.
-    pub(super) fn read_changes(&mut self) -> Result<bool, Error> {
-        if self.progress.is_listing && self.listing.is_none() && !self.is_bucket() {
-            self.begin_listing();
-        }
+    pub(super) fn read_changes(&mut self, mode: &mut ModeState) -> Result<bool, Error> {
         let has_round = self.gate.end_wait(&self.context, &self.files);
-        let has_events = self.has_unread && self.read_events()?;
+        let has_events = self.has_unread && self.read_events(mode)?;
         let has_conflicts = self.overwrite_next()?;
         // Each round lets a comparison advance, so that a stream of waiting events cannot stop it.
         let has_files =
@@ -62,7 +52,7 @@ impl Mirror {
             .admits((&self.context, &self.files), (last, last), false))
     }
 
-    fn read_events(&mut self) -> Result<bool, Error> {
+    fn read_events(&mut self, mode: &mut ModeState) -> Result<bool, Error> {
         let (association, cursor) = (self.key.association, self.progress.cursor);
         let page = self
             .context
@@ -86,7 +76,11 @@ impl Mirror {
             {
                 return Ok(false);
             }
-            self.note_event(event, changed)?;
+            let bytes = match mode {
+                ModeState::OneWay(_) => 0,
+                ModeState::Bucket(state) => state.backlog.take(&self.files, event),
+            };
+            self.note_event(event, changed, bytes)?;
             if clock::monotonic() >= end {
                 break;
             }
@@ -95,10 +89,10 @@ impl Mirror {
         Ok(self.has_unread)
     }
 
-    fn note_event(&mut self, event: &StoredEvent, changed: ChangedPaths) -> Result<(), Error> {
-        let bytes = self.bucket.backlog.take(&self.files, event);
+    /// Notes the changed paths of an event, for which a bucket mirror has to send `bytes`.
+    fn note_event(&mut self, event: &StoredEvent, changed: ChangedPaths, bytes: u64) -> Result<(), Error> {
         // A recovered file has an object, which the mirror knows only after its listing.
-        let may_be_sent = self.progress.is_after_search;
+        let may_be_sent = self.progress.phase().is_adopting();
         let doubt = if event.sequence <= self.last_event_at_start || may_be_sent {
             Doubt::Existence
         } else {
@@ -129,7 +123,7 @@ impl Mirror {
     fn compare_next(&mut self) -> Result<bool, Error> {
         let directory = self.progress.directories.front().cloned();
         let is_full = directory.is_none();
-        let Some(comparison) = directory.or_else(|| self.progress.full.clone()) else {
+        let Some(comparison) = directory.or_else(|| self.progress.full().cloned()) else {
             return Ok(false);
         };
         let (comparison, is_complete) = self.compare(comparison)?;
@@ -137,7 +131,7 @@ impl Mirror {
             (true, true) => self
                 .progress
                 .finish_comparison(comparison.excluded, clock::now_ms()),
-            (true, false) => self.progress.full = Some(comparison),
+            (true, false) => self.progress.advance_comparison(comparison),
             (false, true) => drop(self.progress.directories.pop_front()),
             (false, false) => {
                 if let Some(first) = self.progress.directories.front_mut() {
@@ -315,117 +309,6 @@ impl Mirror {
             Some(Row::File(row)) if self.files.shows_file(full_path, row.is_placeholder()) => Some(row),
             _ => None,
         })
-    }
-
-    /// Begins to list the target, to find the objects that exist already.
-    fn begin_listing(&mut self) {
-        let listing = self.context.targets.open(self.key.association, self.files.target);
-        let prefix = location_of(&self.files.prefix);
-        match (listing, prefix) {
-            (Ok(target), Ok(prefix)) => {
-                let prefix = Some(&prefix).filter(|prefix| !prefix.is_root());
-                self.listing = Some(target.store.list(prefix).fuse().boxed());
-            }
-            (Err(error), _) => self.note_failure(&error),
-            // The settings were checked.
-            (_, Err(error)) => tracing::error!(%error, mirror = %self.key.id, "cannot list a target"),
-        }
-    }
-
-    /// Notes an object of the target and some that have arrived with it, or the end of the listing.
-    pub(super) fn note_listed(&mut self, listed: Option<Listed>) -> Result<(), Error> {
-        let target = match self.context.targets.open(self.key.association, self.files.target) {
-            Ok(target) => target,
-            Err(error) => {
-                self.listing = None;
-                self.note_failure(&error);
-                return Ok(());
-            }
-        };
-        let Some(mut object) = listed else {
-            self.listing = None;
-            self.note_success();
-            self.progress
-                .finish_listing(target.has_metadata(), self.context.work.started);
-            return Ok(());
-        };
-        let end = clock::monotonic() + EVENTS_STEP_TIMEOUT;
-        for count in 1.. {
-            match object {
-                Ok(object) => self.note_object(&object, target.has_metadata())?,
-                Err(error) => {
-                    // It begins again after the pause.
-                    self.listing = None;
-                    self.note_failure(&TargetError::from(error));
-                    return Ok(());
-                }
-            }
-            let has_time = count < LISTED_MAX_COUNT && clock::monotonic() < end;
-            let listing = self.listing.as_mut().filter(|_| has_time);
-            // The listing is fused, so the next call finds its end again.
-            match listing.and_then(|listing| listing.next().now_or_never().flatten()) {
-                Some(next) => object = next,
-                None => break,
-            }
-        }
-        Ok(())
-    }
-
-    /// Compares a listed object with its row. The mirror looks closer at one that it does not expect.
-    fn note_object(&mut self, listed: &ObjectMeta, has_metadata: bool) -> Result<(), Error> {
-        let Some(full_path) = self.files.path_of(listed.location.as_ref()) else {
-            return Ok(());
-        };
-        let path = self.files.below(&full_path).unwrap_or_default().to_owned();
-        let is_checked = self.progress.checked_start == self.context.work.started;
-        // Without metadata, a changed object is newer unless the start has found it unchanged.
-        let is_repair = self.progress.is_verification && (has_metadata || is_checked);
-        let is_unexpected = match self.object(&path)? {
-            // It was stored during this listing.
-            Some(object) if object.listing == self.progress.listing => false,
-            Some(object) => self.note_known(&path, object, listed)?,
-            None if self
-                .mirrored_row(self.context.client.view().as_ref(), &full_path)?
-                .is_some() =>
-            {
-                true
-            }
-            None => {
-                self.progress.foreign += 1;
-                self.progress.has_unknown_objects = true;
-                let arrived_ms = listed.last_modified.timestamp_millis();
-                let checked_ms = i64::try_from(self.progress.checked_start / 1000).unwrap_or(0);
-                let may_be_newer =
-                    arrived_ms > checked_ms - CLOCK_OFFSET_MAX_MS && self.history.may_be_of_gap(arrived_ms);
-                has_metadata && (may_be_newer || (is_repair && self.settings.mode == MirrorMode::Mirror))
-            }
-        };
-        if !is_unexpected {
-            return Ok(());
-        }
-        let pending = self.missing.get(&path).cloned();
-        let is_repair = is_repair && pending.as_ref().is_none_or(|file| file.doubt != Doubt::Version);
-        let change = MissingFile {
-            doubt: if is_repair { Doubt::Content } else { Doubt::Version },
-            ..pending.unwrap_or_else(|| MissingFile::doubted(clock::now_ms(), Doubt::Nothing))
-        };
-        self.add_missing(&path, change)
-    }
-
-    /// Notes that the target still has an object. Returns true if it has changed, or is in a conflict.
-    fn note_known(&mut self, path: &str, mut object: ObjectRow, listed: &ObjectMeta) -> Result<bool, Error> {
-        let etag = plain_etag(listed.e_tag.as_deref().unwrap_or_default());
-        let is_same = object.is_listed_as(listed);
-        let has_conflict = self.conflict(path)?.is_some();
-        if is_same && !etag.is_empty() {
-            etag.clone_into(&mut object.etag);
-        } else if !is_same && !has_conflict {
-            // Each comparison finds it, until the mirror has looked at it.
-            object.version = 0;
-        }
-        object.listing = self.progress.listing;
-        self.rows.put(object_row(self.key, path), object.encode());
-        Ok(!is_same || has_conflict)
     }
 }
 

@@ -59,15 +59,7 @@ impl SavedMirror {
         };
         files.is_bucket |= saved.bucket.is_active;
         // Unfinished work is left out: it may concern lost files. The first comparison finds the rest.
-        let progress = Progress {
-            settings: saved.settings,
-            root: saved.root,
-            target: saved.target,
-            listing: saved.listing,
-            safety_stop: saved.safety_stop,
-            bucket: saved.bucket,
-            ..Progress::default()
-        };
+        let progress = saved.without_work();
         Ok(Self { files, key, progress })
     }
 
@@ -148,7 +140,7 @@ impl SavedMirror {
     ///
     /// It continues after an event, and takes no object of a lost file for its own work.
     pub(crate) fn finish(
-        self,
+        mut self,
         view: &dyn View,
         cursor: u64,
         is_lost: impl Fn(&str) -> bool,
@@ -170,13 +162,8 @@ impl SavedMirror {
                 batch.put(row_key(self.key, OUTDATED, &path), object.encode());
             }
         }
-        batch.put(
-            progress_row(self.key),
-            encode(&Progress {
-                cursor,
-                ..self.progress
-            })?,
-        );
+        self.progress.cursor = cursor;
+        batch.put(progress_row(self.key), encode(&self.progress)?);
         Ok(())
     }
 }

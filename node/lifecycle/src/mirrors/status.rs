@@ -119,12 +119,12 @@ impl Snapshot {
             && lag_events == 0
             && is_compared;
         let searched = || "the recovery searches its target for files".to_owned();
-        let stopped_reason = stopped_reason.or_else(|| progress.awaits_search.then(searched));
+        let stopped_reason = stopped_reason.or_else(|| progress.phase().awaits_search().then(searched));
         let age_ms = self
             .oldest
             .map_or(0, |oldest_ms| now_ms.saturating_sub(oldest_ms));
         let position = |full: &Comparison| self.shown_path(full.after.as_deref().unwrap_or_default());
-        let waiting = progress.is_listing.then(|| self.shown_path(""));
+        let waiting = progress.phase().is_listing().then(|| self.shown_path(""));
         let held = progress.safety_stop.held();
         MirrorStatus {
             is_current: is_current && stopped_reason.is_none(),
@@ -142,7 +142,7 @@ impl Snapshot {
             excluded: progress.excluded,
             foreign_objects: progress.foreign,
             conflicts: progress.conflicts,
-            comparing: progress.full.as_ref().map(position).or(waiting),
+            comparing: progress.full().map(position).or(waiting),
             verified_at: progress.verified_at,
             held_deletes: held.map(|(count, example)| HeldDeletes {
                 count,
@@ -197,6 +197,7 @@ pub(super) struct PublishedState {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::mirrors::phase::Input;
 
     #[test]
     fn a_mirror_is_current_if_the_target_has_everything() {
@@ -207,12 +208,12 @@ mod tests {
         assert!(is_current(&snapshot, 0) && !is_current(&snapshot, 1));
         assert!(!snapshot.status(Some("disabled".to_owned()), 0, 1000).is_current);
         // The daily comparison says nothing about the target.
-        snapshot.progress.begin_comparison();
+        snapshot.progress.apply(Input::Compare);
         assert!(is_current(&snapshot, 0));
         for change in [
             |progress: &mut Progress| progress.conflicts = 1,
             |progress: &mut Progress| progress.has_unlisted = true,
-            |progress: &mut Progress| progress.awaits_search = true,
+            |progress: &mut Progress| progress.apply(Input::SearchBegan),
             |progress: &mut Progress| progress.begin_check(false),
         ] {
             let mut changed = snapshot.clone();

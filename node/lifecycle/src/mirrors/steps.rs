@@ -1,4 +1,4 @@
-//! Steps of a mirror: decides what each missing file needs, and notes the results.
+//! Steps of a mirror in any mode: gives each missing file its turn, and notes its success or failure.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,17 +10,15 @@ use filegrid_files::limits::EVENTS_STEP_TIMEOUT;
 use filegrid_jobs::Turn;
 use filegrid_store::StoreError;
 use filegrid_targets::{OpenTarget, TargetError};
-use filegrid_tree::{FileRow, TreePath, View};
+use filegrid_tree::{FileRow, View};
 
 use super::mirror::Mirror;
 use super::missing_files::{Doubt, MissingFile};
-use super::next_step::{NextStep, PathState};
-use super::ownership::Expectation;
+
 use super::pace::retry_pause;
-use super::rows::{ConflictKind, ObjectRow, missing_row};
-use super::settings::MirrorMode;
-use super::transfer::{Operation, Outcome, Transfer};
-use crate::object_info::{ObjectInfo, plain_etag};
+use super::rows::{ObjectRow, missing_row};
+
+use crate::object_info::plain_etag;
 use crate::object_key::object_key;
 use crate::upload::TransferError;
 
@@ -32,24 +30,35 @@ const STEPS_MAX_COUNT: usize = 64;
 const PARTS_MAX_COUNT: u64 = 4;
 /// Bytes of a large file in memory, unless a single part is longer.
 const PARTS_MAX_BYTES: u64 = 64 << 20;
-/// Longest pause of a file whose old object is still needed.
-const NEEDED_PAUSE_MAX: Duration = Duration::from_secs(60);
 
-/// Next step for a file.
-pub(super) enum Plan {
-    /// The object is right, or there is none as it should be.
-    Done,
-    /// The file has to wait, for a reason that users see.
-    Fail(String, Duration),
-    /// Requests to the target are needed.
-    Transfer(Operation, Option<Arc<str>>),
+/// Begins the step of a file in one mode. Returns false if the file has to wait.
+pub(super) type BeginStep<'a> = dyn FnMut(&mut Mirror, DueFile<'_>) -> Result<bool, Error> + 'a;
+
+/// Missing file whose turn has come.
+pub(super) struct DueFile<'a> {
+    pub view: &'a dyn View,
+    pub target: &'a Arc<OpenTarget>,
+    pub path: &'a Arc<str>,
+    pub file: &'a MissingFile,
+    /// Its row in the tree; `None` if the target must have no object.
+    pub row: Option<FileRow>,
+    /// Key of its object.
+    pub key: String,
+}
+
+/// Next step for an object without a file.
+pub(super) enum DeletePlan {
+    /// The object is deleted, and the safety stop may count that.
+    Now { is_counted: bool },
+    /// The object stays for a time, for a reason that users see.
+    Wait(String, Duration),
 }
 
 impl Mirror {
     /// Begins steps for the next missing files, as far as the limits allow.
     ///
     /// Returns true if more can follow at once.
-    pub(super) fn begin_steps(&mut self, now: Instant) -> Result<bool, Error> {
+    pub(super) fn begin_steps(&mut self, now: Instant, begin: &mut BeginStep<'_>) -> Result<bool, Error> {
         self.needs_turn = false;
         let end = clock::monotonic() + EVENTS_STEP_TIMEOUT;
         for _ in 0..STEPS_MAX_COUNT {
@@ -72,7 +81,7 @@ impl Mirror {
                     return Ok(false);
                 }
             };
-            if !self.begin_step(&path, &file, &target)? {
+            if !self.begin_step(&path, &file, &target, begin)? {
                 self.missing.put_back(&path);
                 self.needs_turn = true;
                 return Ok(false);
@@ -90,10 +99,10 @@ impl Mirror {
         path: &Arc<str>,
         file: &MissingFile,
         target: &Arc<OpenTarget>,
+        begin: &mut BeginStep<'_>,
     ) -> Result<bool, Error> {
         let view = self.context.client.view();
-        let full_path = self.files.full_path(path);
-        let row = self.mirrored_row(view.as_ref(), &full_path)?;
+        let row = self.mirrored_row(view.as_ref(), &self.files.full_path(path))?;
         let key = match object_key(&self.files.prefix, path) {
             Ok(key) => key,
             // Without a file there is nothing to store, and there cannot be an object.
@@ -109,66 +118,17 @@ impl Mirror {
         {
             self.missing.release(&from, false);
         }
-        if self.is_bucket() {
-            return self.begin_bucket_step(view.as_ref(), (path, file), row, key);
-        }
-        let expected = self.expectation(path, file)?;
-        let (operation, from) =
-            match self.plan(view.as_ref(), target, (path, file), row.as_ref(), &expected)? {
-                Plan::Transfer(operation, from) => (operation, from),
-                Plan::Done => return self.finish_file(path).map(|()| true),
-                Plan::Fail(reason, pause) => {
-                    self.fail_file(path, reason, Doubt::Nothing, pause)?;
-                    return Ok(true);
-                }
-            };
-        let size = row
-            .as_ref()
-            .filter(|_| operation == Operation::Upload)
-            .map_or(0, |row| row.size);
-        let Some((turn, parts_in_memory)) = self.take_turn(target, size) else {
-            return Ok(false);
-        };
-        // Asked last, because each answer counts.
-        let is_counted = operation == Operation::Delete { is_counted: true };
-        let (now_ms, objects) = (clock::now_ms(), self.progress.objects);
-        if is_counted && !self.progress.safety_stop.may_delete(now_ms, objects, path) {
-            // The comparison after the confirmation finds it again.
-            return self.finish_file(path).map(|()| true);
-        }
-        if !self.missing.begin(path, from.as_ref()) {
-            return Ok(true);
-        }
-        let may_have_object = expected.known.is_some()
-            || file.doubt != Doubt::Nothing
-            || self.progress.is_listing
-            || self.progress.has_unknown_objects
-            || self.has_neighbour();
-        let transfer = Transfer {
-            context: Arc::clone(&self.context),
-            target: Arc::clone(target),
-            files: Arc::clone(&self.files),
-            job: Arc::clone(&self.job),
-            started: self.started.clone(),
-            operation,
-            path: Arc::clone(path),
-            from,
-            full_path: TreePath::from_walk(&full_path),
-            row,
-            key,
-            expected: may_have_object.then_some(expected),
-            searched_until: self.progress.searched_until,
-            parts_in_memory,
-            _turn: turn,
-        };
-        let run = async move {
-            let result = transfer.run().await;
-            (transfer, result)
-        };
-        self.spawn(run, |mirror, (transfer, result)| {
-            mirror.finish_step(transfer, result)
-        });
-        Ok(true)
+        begin(
+            self,
+            DueFile {
+                view: view.as_ref(),
+                target,
+                path,
+                file,
+                row,
+                key,
+            },
+        )
     }
 
     /// Returns the turn of a step that uploads `size` bytes, and its number of parts in memory.
@@ -182,61 +142,6 @@ impl Mirror {
         ))
     }
 
-    fn has_neighbour(&mut self) -> bool {
-        let (registrar, mirror) = (&self.context.registrar, &self.started.resource);
-        let version = registrar.registry().version();
-        self.neighbour.take_if(|(read_at, _)| *read_at != version);
-        let find = || {
-            (
-                version,
-                super::settings::has_neighbour(&registrar.current(), mirror),
-            )
-        };
-        self.neighbour.get_or_insert_with(find).1
-    }
-
-    fn expectation(&self, path: &str, file: &MissingFile) -> Result<Expectation, Error> {
-        let started = self.context.work.started;
-        let is_checked = self.progress.checked_start == started;
-        Ok(Expectation {
-            known: self.object(path)?,
-            conflict: self.conflict(path)?,
-            may_be_sent: file.may_be_sent,
-            is_unchecked: !is_checked || file.doubt == Doubt::Version,
-            is_doubted: file.doubt == Doubt::Content,
-            is_inherited: self.started.resource.created_at.unsigned_abs() < started / 1000
-                && self.progress.relocated_start != started,
-        })
-    }
-
-    /// Decides what makes the object of a path equal to its file.
-    fn plan(
-        &mut self,
-        view: &dyn View,
-        target: &OpenTarget,
-        (path, file): (&Arc<str>, &MissingFile),
-        row: Option<&FileRow>,
-        expected: &Expectation,
-    ) -> Result<Plan, Error> {
-        if row.is_none() && expected.conflict == Some(ConflictKind::OtherOwner) {
-            self.progress.has_unknown_objects = true;
-            return self.remove_object(path).map(|()| Plan::Done);
-        }
-        let state = PathState {
-            file: row.map(|row| row.version),
-            object: expected.known.as_ref().map(|object| object.version),
-            doubt: file.doubt,
-            is_held: expected.is_held(row.map(|row| row.version)),
-            mode: self.settings.mode,
-        };
-        Ok(match (state.next_step(), row) {
-            (NextStep::Nothing, _) | (NextStep::Store, None) => Plan::Done,
-            (NextStep::Inspect, _) => Plan::Transfer(Operation::Inspect, None),
-            (NextStep::Store, Some(row)) => self.plan_store(view, target, file, row)?,
-            (NextStep::Delete, _) => self.plan_delete(view, (path, file), expected.known.as_ref())?,
-        })
-    }
-
     /// Decides if an object without a file is deleted now, and if the safety stop counts that.
     ///
     /// A directory that moves again before the mirror has followed leaves objects that no copy removes.
@@ -245,15 +150,15 @@ impl Mirror {
         view: &dyn View,
         (path, file): (&str, &MissingFile),
         object: Option<&ObjectRow>,
-    ) -> Result<Plan, Error> {
-        let delete = |is_counted| Plan::Transfer(Operation::Delete { is_counted }, None);
+    ) -> Result<DeletePlan, Error> {
+        let delete = |is_counted| DeletePlan::Now { is_counted };
         let wait = |attempts| {
             let reason = "the file was moved, and its old object stays until the new one exists";
-            Plan::Fail(reason.to_owned(), retry_pause(attempts, false))
+            DeletePlan::Wait(reason.to_owned(), retry_pause(attempts, false))
         };
         let registry = self.context.registrar.registry();
         if let Some(reason) = registry.removal_hold(self.key.association) {
-            return Ok(Plan::Fail(
+            return Ok(DeletePlan::Wait(
                 reason.to_owned(),
                 retry_pause(file.attempts + 1, false),
             ));
@@ -277,44 +182,12 @@ impl Mirror {
         Ok(wait(self.missing.get(&moved).map_or(0, |file| file.attempts)))
     }
 
-    /// Decides from where the target gets the content of a file.
-    fn plan_store(
-        &self,
-        view: &dyn View,
-        target: &OpenTarget,
-        file: &MissingFile,
-        row: &FileRow,
-    ) -> Result<Plan, Error> {
-        let upload = Plan::Transfer(Operation::Upload, None);
-        let can_copy = target.can_copy(row.size);
-        if file.is_copy_failed {
-            return Ok(upload);
-        }
-        if let Some(from) = &file.from
-            && let Some(source) = self.object(from)?.filter(|object| object.version == row.version)
-            && let Ok(from_key) = object_key(&self.files.prefix, from)
-            && self.conflict(from)?.is_none()
-        {
-            let is_free = self.mirrored_row(view, &self.files.full_path(from))?.is_none();
-            let is_move = is_free && self.settings.mode == MirrorMode::Mirror;
-            if can_copy || (is_move && target.can_rename()) {
-                let copy = Operation::Copy {
-                    from_key,
-                    source: Some(source),
-                    is_move,
-                };
-                return Ok(Plan::Transfer(copy, Some(Arc::from(from.as_str()))));
-            }
-        }
-        let remote = row
-            .remote()
-            .filter(|remote| can_copy && remote.target == *target.id.as_bytes());
-        let copy = remote.map(|remote| Operation::Copy {
-            from_key: remote.key,
-            source: None,
-            is_move: false,
-        });
-        Ok(copy.map_or(upload, |copy| Plan::Transfer(copy, None)))
+    /// Asks the safety stop if an object may be deleted. The answer counts as a delete.
+    pub(super) fn may_delete(&mut self, path: &str) -> bool {
+        let objects = self.progress.objects;
+        self.progress
+            .safety_stop
+            .may_delete(clock::now_ms(), objects, path)
     }
 
     pub(super) fn object_of(&self, row: &FileRow, etag: &str) -> ObjectRow {
@@ -324,99 +197,6 @@ impl Mirror {
             listing: self.progress.listing,
             etag: plain_etag(etag).to_owned(),
         }
-    }
-
-    /// Notes the result of the requests for a file.
-    pub(super) fn finish_step(
-        &mut self,
-        transfer: Transfer,
-        result: Result<Outcome, TransferError>,
-    ) -> Result<(), Error> {
-        let (path, from) = (&transfer.path, transfer.from.as_ref());
-        self.missing.end(path, from);
-        let outcome = match result {
-            Ok(outcome) => outcome,
-            Err(error) => return self.fail_step(&transfer, &error),
-        };
-        self.note_success();
-        let is_source_gone = matches!(outcome, Outcome::Stored { is_moved: true, .. });
-        if let (Some(from), Operation::Copy { is_move: true, .. }) = (from, &transfer.operation) {
-            self.note_source(from, is_source_gone)?;
-        }
-        let is_deleted = outcome == Outcome::Deleted;
-        if transfer.operation == (Operation::Delete { is_counted: true }) && !is_deleted {
-            self.progress.safety_stop.undo_delete();
-        }
-        let row = transfer.row.as_ref();
-        match (outcome, row) {
-            (Outcome::Stored { etag, .. }, Some(row)) => {
-                self.refusals.note_accepted();
-                if transfer.operation == Operation::Upload {
-                    metrics::note_mirrored(MirrorOutcome::Uploaded, row.size);
-                } else {
-                    metrics::note_mirrored(MirrorOutcome::Copied, 0);
-                }
-                self.put_object(path, &self.object_of(row, &etag))?;
-            }
-            (Outcome::Equal(found), Some(row)) => self.put_object(path, &self.object_of(row, &found.etag))?,
-            (Outcome::Stored { .. } | Outcome::Equal(_), None) => {}
-            (Outcome::Deleted, _) => {
-                metrics::note_mirrored(MirrorOutcome::Deleted, 0);
-                self.remove_object(path)?;
-            }
-            (Outcome::Conflict(found, kind), _) => self.put_conflict((path, row), &found, kind)?,
-            (Outcome::Absent, None) => self.remove_object(path)?,
-            (Outcome::Absent, Some(_)) => {
-                self.missing.repeat(path, Doubt::Nothing);
-                return self.remove_object(path);
-            }
-            (Outcome::Different(found), _) => return self.note_different(&transfer, &found),
-            (Outcome::NotCopied, _) => {
-                self.missing.note_sent(path, true);
-                self.missing.repeat(path, Doubt::Existence);
-                return Ok(());
-            }
-            (Outcome::Needed(holder), _) => {
-                let attempts = self.missing.get(path).map_or(0, |file| file.attempts) + 1;
-                let pause = retry_pause(attempts, false).min(NEEDED_PAUSE_MAX);
-                let reason = format!("the old object stays while {holder}");
-                return self.fail_file(path, reason, Doubt::Nothing, pause);
-            }
-        }
-        self.finish_requests(path, row)
-    }
-
-    /// Notes the state of the old object after the attempt to move it.
-    fn note_source(&mut self, from: &str, is_gone: bool) -> Result<(), Error> {
-        if is_gone {
-            self.remove_object(from)?;
-            // Its directory may have been moved back.
-            if self.missing.get(from).is_some() || self.present_version(from)?.is_none() {
-                return Ok(());
-            }
-        }
-        let doubt = if is_gone { Doubt::Nothing } else { Doubt::Existence };
-        let pending = self.missing.get(from).cloned();
-        let pending = pending.unwrap_or_else(|| MissingFile::doubted(clock::now_ms(), doubt));
-        self.add_missing(from, MissingFile { doubt, ..pending })
-    }
-
-    /// Notes an own object that differs from its file, which the next step replaces or deletes.
-    fn note_different(&mut self, transfer: &Transfer, found: &ObjectInfo) -> Result<(), Error> {
-        let expected = transfer
-            .expected
-            .as_ref()
-            .filter(|expected| expected.is_known(found));
-        let version = found.version.or_else(|| Some(expected?.known.as_ref()?.version));
-        let file = transfer.row.as_ref().map(|row| row.version);
-        let object = ObjectRow {
-            version: version.filter(|version| Some(*version) != file).unwrap_or(0),
-            size: found.size,
-            listing: self.progress.listing,
-            etag: found.etag.clone(),
-        };
-        self.missing.repeat(&transfer.path, Doubt::Nothing);
-        self.put_object(&transfer.path, &object)
     }
 
     /// Removes a file after its requests, unless it has changed since `row`.
@@ -436,19 +216,6 @@ impl Mirror {
         let view = self.context.client.view();
         let row = self.mirrored_row(view.as_ref(), &self.files.full_path(path))?;
         Ok(row.map(|row| row.version))
-    }
-
-    /// Notes that the requests for a file have failed.
-    fn fail_step(&mut self, transfer: &Transfer, error: &TransferError) -> Result<(), Error> {
-        let path = &transfer.path;
-        if transfer.operation == (Operation::Delete { is_counted: true }) {
-            self.progress.safety_stop.undo_delete();
-        }
-        // A request without a response may have created the object.
-        if transfer.row.is_some() && transfer.operation != Operation::Inspect {
-            self.missing.note_sent(path, false);
-        }
-        self.retry_later(path, error, transfer.operation == Operation::Upload)
     }
 
     /// Pauses a file after a failure, or the whole mirror.
@@ -540,4 +307,8 @@ impl Mirror {
         self.awaits_repair = !self.may_log_in();
         self.pace.failed(clock::monotonic());
     }
+}
+
+pub(super) fn unavailable(error: Error) -> TransferError {
+    StoreError::Unavailable(error.to_string()).into()
 }

@@ -8,6 +8,7 @@ use filegrid_store::{StoredEvent, Usage};
 use filegrid_tree::EventKind;
 use serde::Serialize;
 
+use super::BucketState;
 use crate::mirrors::mirror::Mirror;
 use crate::mirrors::progress::Progress;
 use crate::mirrors::settings::MirroredFiles;
@@ -118,21 +119,22 @@ fn bytes_of(files: &MirroredFiles, event: &StoredEvent) -> u64 {
     }
 }
 
-impl Mirror {
+impl BucketState {
     /// Updates the status and the mirror's share of the cache, also in a pause.
     ///
     /// Returns true if it is not done.
-    pub(in crate::mirrors) fn measure_bucket(&mut self, now: Instant) -> Result<bool, Error> {
-        let (state, progress, association) = (&mut self.bucket, &self.progress, self.key.association);
-        if now < state.next_measurement {
+    pub(in crate::mirrors) fn measure(&mut self, mirror: &mut Mirror, now: Instant) -> Result<bool, Error> {
+        let progress = &mirror.progress;
+        let association = mirror.key.association;
+        if now < self.next_measurement {
             return Ok(false);
         }
-        self.pace.limit_pause(now + PAUSE_MAX);
-        let backlog = &mut state.backlog;
+        mirror.pace.limit_pause(now + PAUSE_MAX);
+        let backlog = &mut self.backlog;
         if backlog.counted <= progress.cursor {
             (backlog.counted, backlog.bytes) = (progress.cursor, 0);
         }
-        let page = self
+        let page = mirror
             .context
             .events
             .after(association, backlog.counted, EVENTS_STEP_MAX_COUNT)?;
@@ -140,19 +142,24 @@ impl Mirror {
             backlog.since = backlog.since().unwrap_or(event.time_ms);
             (backlog.counted, backlog.bytes) = (
                 event.sequence,
-                backlog.bytes.saturating_add(bytes_of(&self.files, event)),
+                backlog.bytes.saturating_add(bytes_of(&mirror.files, event)),
             );
         }
-        let usage = self.context.client.usage_of(association, &self.files.directory)?;
-        let announced = self
+        let usage = mirror
+            .context
+            .client
+            .usage_of(association, &mirror.files.directory)?;
+        let announced = mirror
             .missing
             .iter()
             .map(|file| file.bytes)
             .fold(backlog.bytes, u64::saturating_add);
         // The files of a first copy, and those in a moved directory, have no events.
-        let is_complete = progress.is_compared() && self.missing.len() == 0;
-        let (status, uncovered) = (&mut state.status, usage.bytes.saturating_sub(progress.bytes));
-        if is_complete && progress.conflicts == 0 && self.context.events.last(association)? == progress.cursor
+        let is_complete = progress.is_compared() && mirror.missing.len() == 0;
+        let (status, uncovered) = (&mut self.status, usage.bytes.saturating_sub(progress.bytes));
+        if is_complete
+            && progress.conflicts == 0
+            && mirror.context.events.last(association)? == progress.cursor
         {
             status.excluded_bytes = uncovered;
         }
@@ -165,31 +172,31 @@ impl Mirror {
         status.cached_bytes =
             (usage.local_bytes() - status.unsent_bytes).saturating_sub(status.excluded_bytes);
         status.lost_files =
-            self.missing.iter().filter(|file| file.is_lost).count() as u64 + state.upkeep.lost_count;
-        let unread = self
+            mirror.missing.iter().filter(|file| file.is_lost).count() as u64 + self.upkeep.lost_count;
+        let unread = mirror
             .missing
             .iter()
             .find(|file| file.is_outside && file.attempts > 0 && !file.is_lost);
         status.read_error = unread.map(|file| file.reason.clone());
-        self.oldest = self.missing.oldest().or(backlog.since());
-        let eviction = &mut state.eviction;
-        eviction.local_bytes = if self.files.is_bucket {
+        mirror.oldest = mirror.missing.oldest().or(backlog.since());
+        let eviction = &mut self.eviction;
+        eviction.local_bytes = if mirror.files.is_bucket {
             usage.local_bytes()
         } else {
             0
         };
-        if state
+        if self
             .open
             .as_ref()
             .is_some_and(|bucket| bucket.has_progress.take())
-            && self.files.is_bucket
+            && mirror.files.is_bucket
         {
             eviction.share.note_progress();
         }
-        eviction.share.must_evict(&self.context, eviction.local_bytes);
+        eviction.share.must_evict(&mirror.context, eviction.local_bytes);
         let has_more = !page.events.is_empty() && backlog.counted < page.last;
         if !has_more {
-            state.next_measurement = now + INTERVAL;
+            self.next_measurement = now + INTERVAL;
         }
         Ok(has_more)
     }

@@ -13,6 +13,7 @@ use filegrid_jobs::rows::encode;
 use filegrid_store::StoreError;
 use filegrid_tree::{Command, FileRow, OffloadedFile, Row, TreePath, View, lookup};
 
+use super::BucketState;
 use super::requests::Bucket;
 use crate::cache::{CacheEntry, CacheQueue, CacheShare, QueuedFile};
 use crate::context::LifecycleContext;
@@ -53,6 +54,96 @@ impl Eviction {
     }
 }
 
+impl BucketState {
+    /// Begins evictions while space is missing. Returns true if more can follow at once.
+    pub(super) fn evict_next(
+        &mut self,
+        mirror: &mut Mirror,
+        bucket: &Rc<Bucket>,
+        now: Instant,
+    ) -> Result<bool, Error> {
+        for _ in 0..ACTIVE_MAX_COUNT {
+            let eviction = &mut self.eviction;
+            if now < eviction.paused_until
+                || eviction.active_count >= mirror.pace.active_max_count(now).min(ACTIVE_MAX_COUNT)
+                || !eviction.share.must_evict(&mirror.context, eviction.local_bytes)
+            {
+                return Ok(false);
+            }
+            let view = mirror.context.client.view();
+            let Some(queued) = eviction.queue.next(view.as_ref())? else {
+                eviction.paused_until = now
+                    + if std::mem::take(&mut eviction.has_failed) {
+                        FAILURE_PAUSE
+                    } else {
+                        END_PAUSE
+                    };
+                return Ok(false);
+            };
+            if let Some(row) = mirror.cached_row(view.as_ref(), &queued)? {
+                self.begin_eviction(mirror, bucket, queued, row)?;
+            }
+        }
+        Ok(true)
+    }
+
+    fn begin_eviction(
+        &mut self,
+        mirror: &mut Mirror,
+        bucket: &Rc<Bucket>,
+        (key, entry): QueuedFile,
+        row: FileRow,
+    ) -> Result<(), Error> {
+        let path = Arc::<str>::from(entry.name.as_str());
+        let is_agreed = mirror.conflict(&path)?.is_none();
+        let Some(object) = mirror
+            .object(&path)?
+            .filter(|object| is_agreed && object.version == row.version)
+        else {
+            // Its next agreement enters it again.
+            return mirror.rows.remove(key);
+        };
+        if mirror.context.cache.take_use(row.version) {
+            mirror.rows.remove(key)?;
+            for (key, value) in self.eviction.queue.rows_of_use(&entry)? {
+                mirror.rows.put(key, value.unwrap_or_default());
+            }
+            return Ok(());
+        }
+        let is_unanswered = mirror.is_unanswered(&path)?;
+        if row.sha256.is_none() || mirror.context.cache.is_open(&row) || !mirror.missing.try_lock(&path) {
+            return Ok(());
+        }
+        self.eviction.active_count += 1;
+        self.eviction.share.note_begun(row.size);
+        let (bucket, name) = (Rc::clone(bucket), Arc::clone(&path));
+        let evict = async move { bucket.evict(&name, &row, &object.etag, is_unanswered).await };
+        mirror.spawn_in_bucket(evict, move |state, mirror, result| {
+            mirror.missing.end(&path, None);
+            let eviction = &mut state.eviction;
+            eviction.active_count -= 1;
+            eviction.has_failed |= result.is_err();
+            match result {
+                Ok(true) => {
+                    eviction.share.note_progress();
+                    mirror.note_success();
+                    // A file that was moved meanwhile keeps its content, and the key of its entry.
+                    if mirror.rows.get(&key)? == Some(encode(&entry)?) {
+                        mirror.cached_row(mirror.context.client.view().as_ref(), &(key, entry))?;
+                    }
+                    Ok(())
+                }
+                Ok(false) => mirror
+                    .rows
+                    .remove(key)
+                    .and_then(|()| mirror.look_at(&path, Doubt::Existence, false)),
+                Err(error) => mirror.note_background_failure(&error),
+            }
+        });
+        Ok(())
+    }
+}
+
 impl Mirror {
     /// Enters a file into the queue of a bucket mirror, unless it is there.
     pub(in crate::mirrors) fn queue_for_eviction(&mut self, path: &str, version: u64) -> Result<(), Error> {
@@ -62,11 +153,8 @@ impl Mirror {
                 name: path.to_owned(),
                 archive: None,
             };
-            let (key, value) = self
-                .bucket
-                .eviction
-                .queue
-                .row_of(self.context.client.view().as_ref(), &entry)?;
+            let (key, value) =
+                CacheQueue::new(self.key).row_of(self.context.client.view().as_ref(), &entry)?;
             if self.rows.get(&key)?.as_ref() != Some(&value) {
                 self.rows.put(key, value);
             }
@@ -91,88 +179,6 @@ impl Mirror {
             self.rows.remove(key.clone())?;
         }
         Ok(row)
-    }
-
-    /// Begins evictions while space is missing. Returns true if more can follow at once.
-    pub(super) fn evict_next(&mut self, bucket: &Rc<Bucket>, now: Instant) -> Result<bool, Error> {
-        for _ in 0..ACTIVE_MAX_COUNT {
-            let eviction = &mut self.bucket.eviction;
-            if now < eviction.paused_until
-                || eviction.active_count >= self.pace.active_max_count(now).min(ACTIVE_MAX_COUNT)
-                || !eviction.share.must_evict(&self.context, eviction.local_bytes)
-            {
-                return Ok(false);
-            }
-            let view = self.context.client.view();
-            let Some(queued) = eviction.queue.next(view.as_ref())? else {
-                eviction.paused_until = now
-                    + if std::mem::take(&mut eviction.has_failed) {
-                        FAILURE_PAUSE
-                    } else {
-                        END_PAUSE
-                    };
-                return Ok(false);
-            };
-            if let Some(row) = self.cached_row(view.as_ref(), &queued)? {
-                self.begin_eviction(bucket, queued, row)?;
-            }
-        }
-        Ok(true)
-    }
-
-    fn begin_eviction(
-        &mut self,
-        bucket: &Rc<Bucket>,
-        (key, entry): QueuedFile,
-        row: FileRow,
-    ) -> Result<(), Error> {
-        let path = Arc::<str>::from(entry.name.as_str());
-        let is_agreed = self.conflict(&path)?.is_none();
-        let Some(object) = self
-            .object(&path)?
-            .filter(|object| is_agreed && object.version == row.version)
-        else {
-            // Its next agreement enters it again.
-            return self.rows.remove(key);
-        };
-        if self.context.cache.take_use(row.version) {
-            self.rows.remove(key)?;
-            for (key, value) in self.bucket.eviction.queue.rows_of_use(&entry)? {
-                self.rows.put(key, value.unwrap_or_default());
-            }
-            return Ok(());
-        }
-        let is_unanswered = self.is_unanswered(&path)?;
-        if row.sha256.is_none() || self.context.cache.is_open(&row) || !self.missing.try_lock(&path) {
-            return Ok(());
-        }
-        self.bucket.eviction.active_count += 1;
-        self.bucket.eviction.share.note_begun(row.size);
-        let (bucket, name) = (Rc::clone(bucket), Arc::clone(&path));
-        let evict = async move { bucket.evict(&name, &row, &object.etag, is_unanswered).await };
-        self.spawn(evict, move |mirror, result| {
-            mirror.missing.end(&path, None);
-            let eviction = &mut mirror.bucket.eviction;
-            eviction.active_count -= 1;
-            eviction.has_failed |= result.is_err();
-            match result {
-                Ok(true) => {
-                    eviction.share.note_progress();
-                    mirror.note_success();
-                    // A file that was moved meanwhile keeps its content, and the key of its entry.
-                    if mirror.rows.get(&key)? == Some(encode(&entry)?) {
-                        mirror.cached_row(mirror.context.client.view().as_ref(), &(key, entry))?;
-                    }
-                    Ok(())
-                }
-                Ok(false) => mirror
-                    .rows
-                    .remove(key)
-                    .and_then(|()| mirror.look_at(&path, Doubt::Existence, false)),
-                Err(error) => mirror.note_background_failure(&error),
-            }
-        });
-        Ok(())
     }
 }
 

@@ -52,6 +52,7 @@ use super::mirror::Mirror;
 use super::missing_files::{Doubt, MissingFile};
 use super::rows::{UNANSWERED, progress_row, read_missing, row_key};
 use super::safety_stop::SafetyStop;
+use super::task::ModeState;
 use crate::context::LifecycleContext;
 use crate::upload::TransferError;
 
@@ -94,7 +95,7 @@ pub(super) struct BucketState {
     open: Option<Rc<Bucket>>,
     /// Time of the next test of those abilities; `None` during one, and if none is needed.
     next_probe: Option<Instant>,
-    pub refresh: RefreshState,
+    refresh: RefreshState,
     eviction: Eviction,
     upkeep: Upkeep,
     pub backlog: Backlog,
@@ -124,62 +125,84 @@ impl BucketState {
     }
 }
 
+impl BucketState {
+    /// Does the next bounded part of the work. Returns true if more can follow at once.
+    pub(super) fn advance(&mut self, mirror: &mut Mirror, now: Instant) -> Result<bool, Error> {
+        if self.next_probe.take_if(|time| *time <= now).is_some() {
+            let target = mirror
+                .context
+                .targets
+                .open(mirror.key.association, mirror.files.target);
+            let probe = async move {
+                let target = target?;
+                let abilities = target.guarded()?.probe().await?;
+                Ok((target, abilities))
+            };
+            mirror.spawn_in_bucket(probe, Self::note_abilities);
+        }
+        let Some(bucket) = self.open.clone().filter(|_| !mirror.rows.is_full()) else {
+            return Ok(false);
+        };
+        if self.note_outdated(mirror)? {
+            return Ok(true);
+        }
+        Ok(
+            mirror.begin_steps(now, &mut |mirror, due| self.begin_step(mirror, due))?
+                | self.evict_next(mirror, &bucket, now)?
+                | self.refresh_next(mirror, &bucket, now)?
+                | self.keep_up(mirror, &bucket, now)?,
+        )
+    }
+
+    fn note_abilities(
+        &mut self,
+        mirror: &mut Mirror,
+        probed: Result<(Arc<OpenTarget>, BucketAbilities), TargetError>,
+    ) -> Result<(), Error> {
+        let now = clock::monotonic();
+        match probed {
+            Ok((target, abilities)) => {
+                mirror.note_success();
+                if self.open.is_none() {
+                    self.open = Some(Rc::new(Bucket::new(mirror, target, abilities.guards_writes)));
+                }
+                self.next_probe = abilities.refusal.as_ref().map(|_| now + REFUSAL_RETRY);
+                mirror.progress.bucket.ignores_conditions =
+                    abilities.refusal.is_none() && !abilities.guards_all;
+                if mirror.progress.bucket.refusal != abilities.refusal {
+                    mirror.progress.bucket.refusal = abilities.refusal;
+                    // The directory must be read-only after a crash too, even if the bucket is down then.
+                    mirror
+                        .rows
+                        .put(progress_row(mirror.key), encode(&mirror.progress)?);
+                }
+                mirror.missing.retry_all();
+            }
+            Err(error) => {
+                mirror.note_failure(&error);
+                self.next_probe = Some(now);
+            }
+        }
+        Ok(())
+    }
+}
+
 impl Mirror {
     /// Returns true while the rules of a bucket mirror apply.
     pub(super) fn is_bucket(&self) -> bool {
         self.progress.bucket.is_active
     }
 
-    /// Does the next bounded part of the work. Returns true if more can follow at once.
-    pub(super) fn advance_bucket(&mut self, now: Instant) -> Result<bool, Error> {
-        if self.bucket.next_probe.take_if(|time| *time <= now).is_some() {
-            let target = self.context.targets.open(self.key.association, self.files.target);
-            let probe = async move {
-                let target = target?;
-                let abilities = target.guarded()?.probe().await?;
-                Ok((target, abilities))
-            };
-            self.spawn(probe, Self::note_abilities);
-        }
-        let Some(bucket) = self.bucket.open.clone().filter(|_| !self.rows.is_full()) else {
-            return Ok(false);
-        };
-        if self.note_outdated()? {
-            return Ok(true);
-        }
-        Ok(self.begin_steps(now)?
-            | self.evict_next(&bucket, now)?
-            | self.refresh_next(&bucket, now)?
-            | self.keep_up(&bucket, now)?)
-    }
-
-    fn note_abilities(
+    /// Works like [`Mirror::spawn`] for work of the bucket mode. The end of the mode drops its result.
+    fn spawn_in_bucket<T: 'static>(
         &mut self,
-        probed: Result<(Arc<OpenTarget>, BucketAbilities), TargetError>,
-    ) -> Result<(), Error> {
-        let now = clock::monotonic();
-        match probed {
-            Ok((target, abilities)) => {
-                self.note_success();
-                if self.bucket.open.is_none() {
-                    self.bucket.open = Some(Rc::new(Bucket::new(self, target, abilities.guards_writes)));
-                }
-                self.bucket.next_probe = abilities.refusal.as_ref().map(|_| now + REFUSAL_RETRY);
-                self.progress.bucket.ignores_conditions =
-                    abilities.refusal.is_none() && !abilities.guards_all;
-                if self.progress.bucket.refusal != abilities.refusal {
-                    self.progress.bucket.refusal = abilities.refusal;
-                    // The directory must be read-only after a crash too, even if the bucket is down then.
-                    self.rows.put(progress_row(self.key), encode(&self.progress)?);
-                }
-                self.missing.retry_all();
-            }
-            Err(error) => {
-                self.note_failure(&error);
-                self.bucket.next_probe = Some(now);
-            }
-        }
-        Ok(())
+        work: impl Future<Output = T> + 'static,
+        finish: impl FnOnce(&mut BucketState, &mut Self, T) -> Result<(), Error> + 'static,
+    ) {
+        self.spawn(work, |mirror, mode, result| match mode {
+            ModeState::Bucket(state) => finish(state, mirror, result),
+            ModeState::OneWay(_) => Ok(()),
+        });
     }
 
     /// Notes that the last run may have left requests for its missing files unanswered.

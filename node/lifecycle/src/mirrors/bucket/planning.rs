@@ -7,8 +7,9 @@ use std::time::Duration;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_targets::ErrorCause;
-use filegrid_tree::{FileRow, RemoteContent, TreePath, View};
+use filegrid_tree::{FileRow, RemoteContent, TreePath};
 
+use super::BucketState;
 use super::requests::Bucket;
 use super::step::{Settled, Step};
 use crate::mirrors::bucket_rules::BucketRule;
@@ -17,94 +18,91 @@ use crate::mirrors::missing_files::{Doubt, MissingFile};
 use crate::mirrors::pace::retry_pause;
 use crate::mirrors::rows::{ConflictKind, ObjectRow, object_row};
 use crate::mirrors::settings::MirrorMode;
-use crate::mirrors::steps::Plan;
-use crate::mirrors::transfer::Operation;
+use crate::mirrors::steps::{DeletePlan, DueFile};
 use crate::object_key::object_key;
 use crate::upload::TransferError;
 
 /// Entity tag that no object has: tags are stored without their quotes.
 const NO_ETAG: &str = "\"";
 
-impl Mirror {
+impl BucketState {
     /// Begins the step of a file.
     ///
     /// Returns false if it must wait for a turn, or for the next write of the rows.
-    pub(in crate::mirrors) fn begin_bucket_step(
-        &mut self,
-        view: &dyn View,
-        (path, pending): (&Arc<str>, &MissingFile),
-        row: Option<FileRow>,
-        key: String,
-    ) -> Result<bool, Error> {
+    pub(super) fn begin_step(&mut self, mirror: &mut Mirror, due: DueFile<'_>) -> Result<bool, Error> {
+        let DueFile {
+            view,
+            path,
+            file: pending,
+            row,
+            key,
+            ..
+        } = due;
         // A step may store the row of the object with a change, which an older value must not follow.
         let Some(bucket) = self
-            .bucket
             .open
             .clone()
-            .filter(|_| !self.bucket.upkeep.is_draining)
-            .filter(|_| self.rows.is_row_written(&object_row(self.key, path)))
+            .filter(|_| !self.upkeep.is_draining)
+            .filter(|_| mirror.rows.is_row_written(&object_row(mirror.key, path)))
         else {
             return Ok(false);
         };
-        let (known, full_path) = (self.object(path)?, self.files.full_path(path));
-        let conflict = self.conflict(path)?;
+        let (known, full_path) = (mirror.object(path)?, mirror.files.full_path(path));
+        let conflict = mirror.conflict(path)?;
         let (is_conflict, is_outdated) = (conflict.is_some(), conflict == Some(ConflictKind::Outdated));
-        if !self.files.shows_file(&full_path, false)
-            || (row.is_none() && self.settings.mode == MirrorMode::Copy)
+        if !mirror.files.shows_file(&full_path, false)
+            || (row.is_none() && mirror.settings.mode == MirrorMode::Copy)
         {
             // Other patterns or another mode delete nothing.
-            self.remove_object(path)?;
-            return self.finish_file(path).map(|()| true);
+            mirror.remove_object(path)?;
+            return mirror.finish_file(path).map(|()| true);
         }
         let is_same = known.as_ref().map(|known| known.version) == row.as_ref().map(|row| row.version);
         if is_same && pending.doubt == Doubt::Nothing {
-            return self.finish_agreed(path, row.as_ref()).map(|()| true);
+            return mirror.finish_agreed(path, row.as_ref()).map(|()| true);
         }
         let mut is_counted = false;
         if row.is_none() && !pending.is_outside && !is_conflict {
-            match self.plan_delete(view, (path, pending), known.as_ref())? {
-                Plan::Fail(reason, pause) if !self.missing.awaits_lost(path) => {
-                    return self.fail_file(path, reason, Doubt::Nothing, pause).map(|()| true);
+            match mirror.plan_delete(view, (path, pending), known.as_ref())? {
+                DeletePlan::Wait(reason, pause) if !mirror.missing.awaits_lost(path) => {
+                    return mirror
+                        .fail_file(path, reason, Doubt::Nothing, pause)
+                        .map(|()| true);
                 }
-                Plan::Transfer(Operation::Delete { is_counted: true }, _) => {
+                DeletePlan::Now { is_counted: true } => {
                     is_counted = bucket.dependents(&bucket.remote(&key, None))?.is_empty()
                 }
-                Plan::Fail(..) | Plan::Transfer(..) | Plan::Done => {}
+                DeletePlan::Wait(..) | DeletePlan::Now { is_counted: false } => {}
             }
         }
         let size = row
             .as_ref()
             .filter(|_| !pending.is_outside)
             .map_or(0, |row| row.size);
-        let Some((turn, parts_in_memory)) = self.take_turn(&bucket.target, size) else {
+        let Some((turn, parts_in_memory)) = mirror.take_turn(&bucket.target, size) else {
             return Ok(false);
         };
-        if is_counted
-            && !self
-                .progress
-                .safety_stop
-                .may_delete(clock::now_ms(), self.progress.objects, path)
-        {
+        if is_counted && !mirror.may_delete(path) {
             // The comparison after the confirmation finds it again.
-            return self.finish_file(path).map(|()| true);
+            return mirror.finish_file(path).map(|()| true);
         }
         let from = pending
             .from
             .as_deref()
             .filter(|from| row.is_some() && *from != &**path)
             .map(Arc::<str>::from);
-        if !self.missing.begin(path, from.as_ref()) {
+        if !mirror.missing.begin(path, from.as_ref()) {
             return Ok(true);
         }
         let step = Step {
-            original: self.original(&bucket, from.as_deref().zip(row.as_ref()))?,
+            original: mirror.original(&bucket, from.as_deref().zip(row.as_ref()))?,
             bucket,
             path: Arc::clone(path),
             full_path: TreePath::from_walk(&full_path),
             key,
             pending: MissingFile {
-                is_outside: pending.is_outside || self.progress.bucket.refusal.is_some(),
-                may_be_sent: self.may_be_own_work(path)?,
+                is_outside: pending.is_outside || mirror.progress.bucket.refusal.is_some(),
+                may_be_sent: mirror.may_be_own_work(path)?,
                 ..pending.clone()
             },
             row,
@@ -112,12 +110,12 @@ impl Mirror {
                 .clone()
                 .filter(|known| (!is_conflict || is_outdated) && !known.etag.is_empty()),
             is_outdated,
-            was_unanswered: self.is_unanswered(path)?,
+            was_unanswered: mirror.is_unanswered(path)?,
             is_unanswered: Cell::new(false),
-            repairs: self.repairs_objects() || (pending.doubt == Doubt::Content && !pending.may_remove),
+            repairs: mirror.repairs_objects() || (pending.doubt == Doubt::Content && !pending.may_remove),
             listing: (
-                self.progress.listing,
-                self.progress.bucket.refreshed_at.is_some() || known.is_some(),
+                mirror.progress.listing,
+                mirror.progress.bucket.refreshed_at.is_some() || known.is_some(),
             ),
             parts_in_memory,
             _turn: turn,
@@ -126,16 +124,101 @@ impl Mirror {
             let result = step.run().await;
             (step, result)
         };
-        self.spawn(run, move |mirror, (step, result)| {
+        mirror.spawn_in_bucket(run, move |state, mirror, (step, result)| {
             mirror.missing.end(&step.path, from.as_ref());
             if is_counted && !matches!(result, Ok(Settled::Deleted)) {
                 mirror.progress.safety_stop.undo_delete();
             }
-            mirror.finish_bucket_step(&step, known.as_ref(), result)
+            state.finish_step(mirror, &step, known.as_ref(), result)
         });
         Ok(true)
     }
 
+    /// Notes the result of a step, before which the mirror has `known` an object.
+    fn finish_step(
+        &mut self,
+        mirror: &mut Mirror,
+        step: &Step,
+        known: Option<&ObjectRow>,
+        result: Result<Settled, TransferError>,
+    ) -> Result<(), Error> {
+        let (path, row) = (&step.path, step.row.as_ref());
+        if step.is_unanswered.get() && BucketRule::RecordUnanswered.applies() {
+            mirror.note_unanswered(path)?;
+            // The next step may be that of another mode.
+            mirror.missing.note_sent(path, false);
+        }
+        let settled = match result {
+            Ok(settled) => settled,
+            Err(TransferError::Target(error))
+                if error.cause == ErrorCause::Changed && step.pending.attempts == 0 =>
+            {
+                return mirror.fail_file(path, error.text, Doubt::Existence, Duration::ZERO);
+            }
+            Err(error) => {
+                if matches!(&error, TransferError::Target(error) if error.is_refusal()) {
+                    self.next_probe.get_or_insert(
+                        clock::monotonic() + retry_pause(step.pending.attempts.saturating_add(2), false),
+                    );
+                }
+                return mirror.retry_later(path, &error, true);
+            }
+        };
+        mirror.note_success();
+        mirror.refusals.note_accepted();
+        mirror.missing.note_lost(path, matches!(settled, Settled::Lost));
+        let pause = retry_pause(step.pending.attempts.saturating_add(1), false);
+        match (settled, row) {
+            (Settled::Equal(etag), Some(row)) => mirror.put_object(path, &mirror.object_of(row, &etag))?,
+            (Settled::Absent | Settled::Deleted, _) | (Settled::Skipped | Settled::Equal(_), None) => {
+                mirror.remove_object(path)?
+            }
+            // An eviction would find the other object again, and repeat this step without end.
+            (Settled::Skipped, Some(_)) | (Settled::Kept, _) => return mirror.finish_requests(path, row),
+            (Settled::Conflict(found), _) => {
+                mirror.put_conflict((path, row), &found, ConflictKind::BothChanged)?
+            }
+            (Settled::Vanished, _) => {
+                self.request_refresh(mirror, None)?;
+                // A refresh misses only objects that it knows.
+                if let Some(row) = row.filter(|_| known.is_none()) {
+                    mirror.put_object(path, &mirror.object_of(row, ""))?;
+                }
+                return mirror.finish_requests(path, row);
+            }
+            (Settled::Followed(size), _) => {
+                mirror.remove_conflict(path)?;
+                mirror.count_followed(path, known.map(|known| known.size), size);
+                // Its directory may have moved meanwhile.
+                if mirror.present_version(path)? != mirror.object(path)?.map(|object| object.version) {
+                    mirror.add_missing(path, MissingFile::doubted(clock::now_ms(), Doubt::Nothing))?;
+                }
+                return mirror.finish_file(path);
+            }
+            (Settled::MustSend, _) => {
+                if let Some(refusal) = mirror.progress.bucket.refusal.clone() {
+                    return mirror.fail_file(path, refusal, Doubt::Nothing, pause);
+                }
+                let pending = mirror.missing.get(path).cloned().unwrap_or_default();
+                return mirror.add_missing(
+                    path,
+                    MissingFile {
+                        is_outside: false,
+                        ..pending
+                    },
+                );
+            }
+            (Settled::Lost, _) => {
+                let reason = "the object with the only content of the file is gone: restore it in the bucket, \
+                              or delete the file";
+                return mirror.fail_file(path, reason.to_owned(), Doubt::Existence, pause);
+            }
+        }
+        mirror.finish_agreed(path, row)
+    }
+}
+
+impl Mirror {
     /// Returns true if no other program deletes objects.
     pub(super) fn repairs_objects(&self) -> bool {
         self.settings.refresh_seconds.is_none() || self.progress.is_fetching_back()
@@ -157,88 +240,6 @@ impl Mirror {
             .map(|(object, key)| bucket.remote(&key, Some(&object.etag))))
     }
 
-    /// Notes the result of a step, before which the mirror has `known` an object.
-    fn finish_bucket_step(
-        &mut self,
-        step: &Step,
-        known: Option<&ObjectRow>,
-        result: Result<Settled, TransferError>,
-    ) -> Result<(), Error> {
-        let (path, row) = (&step.path, step.row.as_ref());
-        if step.is_unanswered.get() && BucketRule::RecordUnanswered.applies() {
-            self.note_unanswered(path)?;
-            // The next step may be that of another mode.
-            self.missing.note_sent(path, false);
-        }
-        let settled = match result {
-            Ok(settled) => settled,
-            Err(TransferError::Target(error))
-                if error.cause == ErrorCause::Changed && step.pending.attempts == 0 =>
-            {
-                return self.fail_file(path, error.text, Doubt::Existence, Duration::ZERO);
-            }
-            Err(error) => {
-                if matches!(&error, TransferError::Target(error) if error.is_refusal()) {
-                    self.bucket.next_probe.get_or_insert(
-                        clock::monotonic() + retry_pause(step.pending.attempts.saturating_add(2), false),
-                    );
-                }
-                return self.retry_later(path, &error, true);
-            }
-        };
-        self.note_success();
-        self.refusals.note_accepted();
-        self.missing.note_lost(path, matches!(settled, Settled::Lost));
-        let pause = retry_pause(step.pending.attempts.saturating_add(1), false);
-        match (settled, row) {
-            (Settled::Equal(etag), Some(row)) => self.put_object(path, &self.object_of(row, &etag))?,
-            (Settled::Absent | Settled::Deleted, _) | (Settled::Skipped | Settled::Equal(_), None) => {
-                self.remove_object(path)?
-            }
-            // An eviction would find the other object again, and repeat this step without end.
-            (Settled::Skipped, Some(_)) | (Settled::Kept, _) => return self.finish_requests(path, row),
-            (Settled::Conflict(found), _) => {
-                self.put_conflict((path, row), &found, ConflictKind::BothChanged)?
-            }
-            (Settled::Vanished, _) => {
-                self.request_refresh(None)?;
-                // A refresh misses only objects that it knows.
-                if let Some(row) = row.filter(|_| known.is_none()) {
-                    self.put_object(path, &self.object_of(row, ""))?;
-                }
-                return self.finish_requests(path, row);
-            }
-            (Settled::Followed(size), _) => {
-                self.remove_conflict(path)?;
-                self.count_followed(path, known.map(|known| known.size), size);
-                // Its directory may have moved meanwhile.
-                if self.present_version(path)? != self.object(path)?.map(|object| object.version) {
-                    self.add_missing(path, MissingFile::doubted(clock::now_ms(), Doubt::Nothing))?;
-                }
-                return self.finish_file(path);
-            }
-            (Settled::MustSend, _) => {
-                if let Some(refusal) = self.progress.bucket.refusal.clone() {
-                    return self.fail_file(path, refusal, Doubt::Nothing, pause);
-                }
-                let pending = self.missing.get(path).cloned().unwrap_or_default();
-                return self.add_missing(
-                    path,
-                    MissingFile {
-                        is_outside: false,
-                        ..pending
-                    },
-                );
-            }
-            (Settled::Lost, _) => {
-                let reason = "the object with the only content of the file is gone: restore it in the bucket, \
-                              or delete the file";
-                return self.fail_file(path, reason.to_owned(), Doubt::Existence, pause);
-            }
-        }
-        self.finish_agreed(path, row)
-    }
-
     fn finish_agreed(&mut self, path: &Arc<str>, row: Option<&FileRow>) -> Result<(), Error> {
         // A client may have recalled the file under its old path meanwhile.
         let present = self.mirrored_row(self.context.client.view().as_ref(), &self.files.full_path(path))?;
@@ -250,7 +251,7 @@ impl Mirror {
 
     /// Counts a change that has stored the row of an object by itself.
     pub(super) fn count_followed(&mut self, path: &str, old_size: Option<u64>, new_size: Option<u64>) {
-        self.bucket.refresh.note_touched(path);
+        self.touched.note(path);
         let progress = &mut self.progress;
         progress.objects =
             (progress.objects + u64::from(new_size.is_some())).saturating_sub(old_size.is_some().into());

@@ -17,11 +17,13 @@ use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use object_store::ObjectMeta;
 
+use super::BucketState;
 use super::adoption::Adoption;
 use super::requests::Bucket;
 use crate::mirrors::bucket_rules::BucketRule;
 use crate::mirrors::mirror::Mirror;
 use crate::mirrors::missing_files::Doubt;
+use crate::mirrors::phase::Input;
 use crate::mirrors::rows::{MARKER, object_row, path_of, read_objects, row_key};
 use crate::mirrors::settings::usual_refresh;
 use crate::upload::{TransferError, location_of};
@@ -38,13 +40,9 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(86_400);
 const FAILURE_PAUSE: Duration = Duration::from_secs(10);
 
 /// Schedule of the refreshes, and the running one.
-pub(in crate::mirrors) struct RefreshState {
+pub(super) struct RefreshState {
     /// `None` also while the running refresh waits for a reply.
     ready: Option<Box<Refresh>>,
-    /// Paths whose objects have changed since the last page was requested; `None` unless a refresh runs.
-    touched: Option<HashSet<String>>,
-    /// Number of all such changes.
-    changes: u64,
     due: Instant,
     /// Earliest time of a requested refresh.
     earliest: Instant,
@@ -74,7 +72,7 @@ struct Refresh {
 struct Census {
     after: Option<String>,
     is_second: bool,
-    /// [`RefreshState::changes`] at its beginning.
+    /// Number of the changes of objects at its beginning.
     changes: u64,
     objects: u64,
     bytes: u64,
@@ -88,24 +86,10 @@ impl RefreshState {
     pub(super) fn new(now: Instant) -> Self {
         Self {
             ready: None,
-            touched: None,
-            changes: 0,
             due: now,
             earliest: now,
             is_requested: false,
         }
-    }
-
-    /// Notes that a page may show an outdated state of a path.
-    pub(in crate::mirrors) fn note_touched(&mut self, path: &str) {
-        self.changes += 1;
-        if let Some(touched) = &mut self.touched {
-            touched.insert(path.to_owned());
-        }
-    }
-
-    fn is_running(&self) -> bool {
-        self.touched.is_some()
     }
 }
 
@@ -115,81 +99,85 @@ impl Refresh {
     }
 }
 
-impl Mirror {
+impl BucketState {
     /// Looks at the object of a path in the tree.
     ///
     /// For a directory, and without a path, all objects are listed.
-    pub(in crate::mirrors) fn request_refresh(&mut self, path: Option<&str>) -> Result<(), Error> {
-        if let Some(path) = path.filter(|_| self.is_bucket() && self.has_room())
-            && let Some(below) = self.files.below(path).filter(|below| !below.is_empty())
+    pub(in crate::mirrors) fn request_refresh(
+        &mut self,
+        mirror: &mut Mirror,
+        path: Option<&str>,
+    ) -> Result<(), Error> {
+        if let Some(path) = path.filter(|_| mirror.has_room())
+            && let Some(below) = mirror.files.below(path).filter(|below| !below.is_empty())
             && !matches!(
                 lookup(
-                    self.context.client.view().as_ref(),
-                    self.key.association,
+                    mirror.context.client.view().as_ref(),
+                    mirror.key.association,
                     &TreePath::from_walk(path)
                 )?,
                 Some(Row::Dir(_))
             )
         {
-            return self.look_at(below, Doubt::Existence, false);
+            return mirror.look_at(below, Doubt::Existence, false);
         }
-        self.bucket.refresh.is_requested = true;
+        self.refresh.is_requested = true;
         // The user may have given the credentials further rights.
-        self.bucket.next_probe = self.bucket.next_probe.min(Some(self.bucket.refresh.earliest));
+        self.next_probe = self.next_probe.min(Some(self.refresh.earliest));
         Ok(())
     }
 
     /// Looks at an object that a reader could not read, and at its files.
     ///
     /// Their own keys may have their content.
-    pub(in crate::mirrors) fn inspect(&mut self, object: &RemoteContent) -> Result<(), Error> {
-        let is_own = self.is_bucket() && object.target == *self.files.target.as_bytes();
-        let Some(bucket) = self.bucket.open.as_ref().filter(|_| is_own) else {
+    pub(in crate::mirrors) fn inspect(
+        &mut self,
+        mirror: &mut Mirror,
+        object: &RemoteContent,
+    ) -> Result<(), Error> {
+        let is_own = object.target == *mirror.files.target.as_bytes();
+        let Some(bucket) = self.open.as_ref().filter(|_| is_own) else {
             return Ok(());
         };
         let files = bucket.dependents(object)?.into_iter();
         let paths = files.filter_map(|file| Some(file.path?.to_string()));
-        for path in paths.chain(self.files.path_of(&object.key)) {
+        for path in paths.chain(mirror.files.path_of(&object.key)) {
             // A step that reads the object itself would otherwise repeat without a pause.
-            if self
+            if mirror
                 .files
                 .below(&path)
-                .is_some_and(|below| self.missing.get(below).is_none())
+                .is_some_and(|below| mirror.missing.get(below).is_none())
             {
-                self.request_refresh(Some(&path))?;
+                self.request_refresh(mirror, Some(&path))?;
             }
         }
         Ok(())
     }
 
-    /// Lets the files follow whose removal waits.
-    pub(in crate::mirrors) fn confirm_removals(&mut self) {
-        if self.progress.bucket.removals.held().is_some() {
-            self.progress.bucket.removals.confirm();
-            self.progress.begin_listing(false);
-        }
-    }
-
     /// Does the next part of a refresh. Returns true if more can follow at once.
-    pub(super) fn refresh_next(&mut self, bucket: &Rc<Bucket>, now: Instant) -> Result<bool, Error> {
-        if self.bucket.upkeep.is_draining {
+    pub(super) fn refresh_next(
+        &mut self,
+        mirror: &mut Mirror,
+        bucket: &Rc<Bucket>,
+        now: Instant,
+    ) -> Result<bool, Error> {
+        if self.upkeep.is_draining {
             return Ok(false);
         }
-        let (has_room, state) = (self.has_room(), &mut self.bucket.refresh);
-        let is_wanted = state.is_requested || self.progress.is_listing;
-        if !state.is_running()
+        let (has_room, state) = (mirror.has_room(), &mut self.refresh);
+        let is_wanted = state.is_requested || mirror.progress.phase().is_listing();
+        if !mirror.touched.is_watched()
             && now >= if is_wanted { state.earliest } else { state.due }
-            && let Err(error) = self.begin_refresh(bucket, now)
+            && let Err(error) = self.begin_refresh(mirror, bucket, now)
         {
-            return self.fail_refresh(&error).map(|()| false);
+            return self.fail_refresh(mirror, &error).map(|()| false);
         }
         // Steady uploads keep the queue full, and must not stop the refresh.
-        let own = self
+        let own = mirror
             .missing
             .iter()
             .filter(|file| file.is_outside && file.attempts == 0);
         let Some(mut refresh) = self
-            .bucket
             .refresh
             .ready
             .take_if(|_| has_room || own.count() < STEP_MAX_COUNT)
@@ -197,10 +185,10 @@ impl Mirror {
             return Ok(false);
         };
         if refresh.top.is_some() || !refresh.page.objects.is_empty() || !refresh.page.directories.is_empty() {
-            self.compare_page(bucket, refresh)?;
+            self.compare_page(mirror, bucket, refresh)?;
         } else if let Some(pages) = refresh.pages.take() {
-            self.bucket.refresh.touched = Some(HashSet::new());
-            self.spawn(pages.into_future(), |mirror, (page, pages)| {
+            mirror.touched.watch();
+            mirror.spawn_in_bucket(pages.into_future(), |state, mirror, (page, pages)| {
                 match page {
                     Some(Ok(mut page)) => {
                         page.objects.reverse();
@@ -208,56 +196,68 @@ impl Mirror {
                         refresh.skipped += page.invalid_count;
                         (refresh.page, refresh.pages) = (page, Some(pages));
                     }
-                    Some(Err(error)) => return mirror.fail_refresh(&error.into()),
-                    None => refresh.census.changes = mirror.bucket.refresh.changes,
+                    Some(Err(error)) => return state.fail_refresh(mirror, &error.into()),
+                    None => refresh.census.changes = mirror.touched.count,
                 }
-                mirror.bucket.refresh.ready = Some(refresh);
+                state.refresh.ready = Some(refresh);
                 Ok(())
             });
-        } else if self.count_objects(&mut refresh)? || self.begin_removals(&mut refresh.census) {
-            self.bucket.refresh.ready = Some(refresh);
+        } else if mirror.count_objects(&mut refresh)? || mirror.begin_removals(&mut refresh.census) {
+            self.refresh.ready = Some(refresh);
         } else {
-            self.finish_refresh(&refresh, now);
+            self.finish_refresh(mirror, &refresh, now);
         }
         Ok(true)
     }
 
-    fn begin_refresh(&mut self, bucket: &Bucket, now: Instant) -> Result<(), TransferError> {
-        self.progress.listing += 1;
-        let state = &mut self.bucket.refresh;
+    fn begin_refresh(
+        &mut self,
+        mirror: &mut Mirror,
+        bucket: &Bucket,
+        now: Instant,
+    ) -> Result<(), TransferError> {
+        mirror.progress.listing += 1;
+        let state = &mut self.refresh;
         state.ready = Some(Box::new(Refresh {
-            number: self.progress.listing,
+            number: mirror.progress.listing,
             begun: now,
-            pages: Some(bucket.target.guarded()?.list(&location_of(&self.files.prefix)?)),
+            pages: Some(bucket.target.guarded()?.list(&location_of(&mirror.files.prefix)?)),
             page: ListedPage::default(),
             requests: 0,
             seen: HashSet::new(),
             skipped: 0,
-            is_full: self.progress.is_fetching_back(),
-            top: Some(self.files.directory.clone())
-                .filter(|top| self.progress.bucket.refreshed_at.is_none() && top.name().is_some()),
+            is_full: mirror.progress.is_fetching_back(),
+            top: Some(mirror.files.directory.clone())
+                .filter(|top| mirror.progress.bucket.refreshed_at.is_none() && top.name().is_some()),
             census: Census::default(),
         }));
-        (state.touched, state.is_requested) = (Some(HashSet::new()), false);
+        state.is_requested = false;
+        mirror.touched.watch();
         Ok(())
     }
 
-    fn fail_refresh(&mut self, error: &TransferError) -> Result<(), Error> {
-        self.bucket.status.refresh_error = Some(error.to_string());
-        let state = &mut self.bucket.refresh;
-        (state.touched, state.is_requested) = (None, true);
+    fn fail_refresh(&mut self, mirror: &mut Mirror, error: &TransferError) -> Result<(), Error> {
+        self.status.refresh_error = Some(error.to_string());
+        let state = &mut self.refresh;
+        state.is_requested = true;
+        mirror.touched.end_watch();
         if !matches!(error, TransferError::Target(error) if error.is_target_wide()) {
             state.earliest = clock::monotonic() + FAILURE_PAUSE;
         }
-        self.note_background_failure(error)
+        mirror.note_background_failure(error)
     }
 
     /// Compares some entries of a page, and adopts the new ones.
-    fn compare_page(&mut self, bucket: &Rc<Bucket>, mut refresh: Box<Refresh>) -> Result<(), Error> {
+    fn compare_page(
+        &mut self,
+        mirror: &mut Mirror,
+        bucket: &Rc<Bucket>,
+        mut refresh: Box<Refresh>,
+    ) -> Result<(), Error> {
         // This listing has shown these objects, so they count as older than it.
-        let listing = (refresh.number - 1, self.progress.bucket.refreshed_at.is_some());
+        let listing = (refresh.number - 1, mirror.progress.bucket.refreshed_at.is_some());
         let (view, mut adoption) = (
-            self.context.client.view(),
+            mirror.context.client.view(),
             Adoption {
                 listing,
                 directories: Vec::from_iter(refresh.top.take()),
@@ -266,23 +266,23 @@ impl Mirror {
         );
         for _ in 0..STEP_MAX_COUNT {
             if let Some(object) = refresh.page.objects.pop() {
-                self.compare_object(view.as_ref(), bucket, &object, (&mut refresh, &mut adoption))?;
+                mirror.compare_object(view.as_ref(), bucket, &object, (&mut refresh, &mut adoption))?;
             } else if let Some(path) = refresh
                 .page
                 .directories
                 .pop()
                 .and_then(|key| bucket.adopted_path(key.as_ref()))
                 && !refresh.is_full
-                && self
+                && mirror
                     .rows
-                    .get(&row_key(self.key, MARKER, bucket.below(&path)))?
+                    .get(&row_key(mirror.key, MARKER, bucket.below(&path)))?
                     .is_none()
             {
                 adoption.directories.push(path);
             }
         }
         if adoption.files.is_empty() && adoption.directories.is_empty() {
-            self.bucket.refresh.ready = Some(refresh);
+            self.refresh.ready = Some(refresh);
             return Ok(());
         }
         let bucket = Rc::clone(bucket);
@@ -290,7 +290,7 @@ impl Mirror {
             let result = adoption.run(&bucket).await;
             (bucket, adoption, result)
         };
-        self.spawn(adopt, |mirror, (bucket, adoption, result)| {
+        mirror.spawn_in_bucket(adopt, |state, mirror, (bucket, adoption, result)| {
             for file in &adoption.files {
                 mirror.missing.end(&Arc::from(bucket.below(&file.path)), None);
             }
@@ -306,12 +306,44 @@ impl Mirror {
             refresh.skipped += (adoption.files.len() - adoption.created.len()) as u64;
             refresh.is_full |= adoption.is_full;
             match result {
-                Ok(()) => mirror.bucket.refresh.ready = Some(refresh),
-                Err(error) => mirror.fail_refresh(&error)?,
+                Ok(()) => state.refresh.ready = Some(refresh),
+                Err(error) => state.fail_refresh(mirror, &error)?,
             }
             Ok(())
         });
         Ok(())
+    }
+
+    fn finish_refresh(&mut self, mirror: &mut Mirror, refresh: &Refresh, now: Instant) {
+        mirror.note_success();
+        self.status.refresh_error = None;
+        let progress = &mut mirror.progress;
+        self.has_unannounced |= progress.bucket.refreshed_at.is_none();
+        progress.bucket.refreshed_at = Some(clock::now_ms());
+        (progress.bucket.last_listing, progress.bucket.skipped) = (refresh.number, refresh.skipped);
+        if progress.phase().is_listing() && progress.listing == refresh.number {
+            progress.finish_listing(true, mirror.context.work.started);
+        }
+        let interval = match mirror.settings.refresh_seconds {
+            None => CHECK_INTERVAL,
+            Some(seconds) if Some(seconds) < usual_refresh() => Duration::from_secs(seconds.into()),
+            Some(seconds) => Duration::from_secs(seconds.into()).max(REQUEST_PAUSE * refresh.requests),
+        };
+        let state = &mut self.refresh;
+        mirror.touched.end_watch();
+        // A refresh may have stood still for hours, for example while the log was full.
+        state.earliest = now + ((now - refresh.begun) * REST_FACTOR).min(CHECK_INTERVAL);
+        state.due = state.earliest.max(now + interval);
+    }
+}
+
+impl Mirror {
+    /// Lets the files follow whose removal waits.
+    pub(in crate::mirrors) fn confirm_removals(&mut self) {
+        if self.progress.bucket.removals.held().is_some() {
+            self.progress.bucket.removals.confirm();
+            self.progress.apply(Input::List);
+        }
     }
 
     fn compare_object(
@@ -326,12 +358,7 @@ impl Mirror {
             return Ok(());
         };
         let path = self.files.below(&full_path).unwrap_or_default();
-        let is_touched = self
-            .bucket
-            .refresh
-            .touched
-            .as_ref()
-            .is_some_and(|touched| touched.contains(path));
+
         if let Some(known) = self.object(path)? {
             refresh.seen.insert(refresh.hash(path));
             let is_lost = self.missing.get(path).is_some_and(|file| file.is_lost);
@@ -343,7 +370,7 @@ impl Mirror {
             };
         }
         let row = lookup(view, self.key.association, &TreePath::from_walk(&full_path))?;
-        let may_be_own = (is_touched && BucketRule::DistrustOldPages.applies())
+        let may_be_own = (self.touched.contains(path) && BucketRule::DistrustOldPages.applies())
             || self.may_be_own_work(path)?
             || !self.rows.is_row_written(&object_row(self.key, path));
         match (bucket.file_of(listed, None), row) {
@@ -392,7 +419,7 @@ impl Mirror {
                 // It was stored during the listing.
             } else if is_listed {
                 census.has_witness |= object.listing < self.progress.bucket.last_listing;
-            } else if self.progress.is_verification {
+            } else if self.progress.phase().is_verification() {
                 self.look_at(&path, Doubt::Content, false)?;
             } else if census.is_second || !self.would_remove(view.as_ref(), &path, object.version)? {
                 self.look_at(&path, Doubt::Existence, census.is_second)?;
@@ -424,7 +451,7 @@ impl Mirror {
         if std::mem::replace(&mut census.is_second, true) {
             return false;
         }
-        if census.changes == self.bucket.refresh.changes && self.transfers.is_empty() {
+        if census.changes == self.touched.count && self.transfers.is_empty() {
             // A crash after an adoption leaves the totals behind the rows.
             (self.progress.objects, self.progress.bytes) = (census.objects, census.bytes);
         }
@@ -444,27 +471,5 @@ impl Mirror {
             gone > 0 && stop.may_delete_all(clock::now_ms(), census.objects, gone, &census.example);
         stop.caught_up();
         may_remove
-    }
-
-    fn finish_refresh(&mut self, refresh: &Refresh, now: Instant) {
-        self.note_success();
-        self.bucket.status.refresh_error = None;
-        let progress = &mut self.progress;
-        self.bucket.has_unannounced |= progress.bucket.refreshed_at.is_none();
-        progress.bucket.refreshed_at = Some(clock::now_ms());
-        (progress.bucket.last_listing, progress.bucket.skipped) = (refresh.number, refresh.skipped);
-        if progress.is_listing && progress.listing == refresh.number {
-            progress.finish_listing(true, self.context.work.started);
-        }
-        let interval = match self.settings.refresh_seconds {
-            None => CHECK_INTERVAL,
-            Some(seconds) if Some(seconds) < usual_refresh() => Duration::from_secs(seconds.into()),
-            Some(seconds) => Duration::from_secs(seconds.into()).max(REQUEST_PAUSE * refresh.requests),
-        };
-        let state = &mut self.bucket.refresh;
-        state.touched = None;
-        // A refresh may have stood still for hours, for example while the log was full.
-        state.earliest = now + ((now - refresh.begun) * REST_FACTOR).min(CHECK_INTERVAL);
-        state.due = state.earliest.max(now + interval);
     }
 }

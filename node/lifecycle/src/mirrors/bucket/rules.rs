@@ -169,7 +169,7 @@ fn surplus_reason(progress: &Progress, mode: MirrorMode) -> Option<String> {
         ))
     } else if mode == MirrorMode::Copy {
         Some("the mode copy has kept the objects of deleted files".to_owned())
-    } else if progress.settings.is_none() || progress.is_listing || progress.has_unknown_objects {
+    } else if progress.settings.is_none() || progress.phase().is_listing() || progress.has_unknown_objects {
         Some("the target may have objects that the mirror has not counted".to_owned())
     } else {
         None

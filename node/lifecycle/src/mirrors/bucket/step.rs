@@ -15,7 +15,7 @@ use super::requests::Bucket;
 use crate::history::DataHistory;
 use crate::mirrors::missing_files::{Doubt, MissingFile};
 use crate::mirrors::rows::{ObjectRow, object_row};
-use crate::mirrors::transfer::unavailable;
+use crate::mirrors::steps::unavailable;
 use crate::object_info::{ObjectInfo, SeenObject, plain_etag};
 use crate::upload::{FileToUpload, TransferError, WriteGuard, has_sha256, upload};
 

@@ -14,12 +14,13 @@ use filegrid_tree::{Command, TreePath};
 use object_store::ObjectStoreExt as _;
 
 use super::requests::{Bucket, held_prefix};
-use super::{BucketProgress, UNANSWERED_MS};
+use super::{BucketProgress, BucketState, UNANSWERED_MS};
 use crate::cache::CacheQueue;
 use crate::context::LifecycleContext;
 use crate::mirrors::bucket_rules::BucketRule;
 use crate::mirrors::mirror::Mirror;
 use crate::mirrors::missing_files::{Doubt, MissingFile};
+use crate::mirrors::phase::Input;
 use crate::mirrors::rows::{HELD, UNANSWERED, read_paths, row_key};
 use crate::mirrors::settings::{MirroredFiles, bucket_directories};
 use crate::upload::{TransferError, location_of};
@@ -166,41 +167,229 @@ impl Bucket {
     }
 }
 
-impl Mirror {
+impl BucketState {
     /// Does the next steps of the rounds. Returns true if more can follow at once.
-    pub(super) fn keep_up(&mut self, bucket: &Rc<Bucket>, now: Instant) -> Result<bool, Error> {
-        if self.bucket.upkeep.is_draining {
-            if self.transfers.is_empty() {
-                self.fetch_back(bucket, now)?;
+    pub(super) fn keep_up(
+        &mut self,
+        mirror: &mut Mirror,
+        bucket: &Rc<Bucket>,
+        now: Instant,
+    ) -> Result<bool, Error> {
+        if self.upkeep.is_draining {
+            if mirror.transfers.is_empty() {
+                self.fetch_back(mirror, bucket, now)?;
             }
             return Ok(false);
         }
-        if self
-            .bucket
-            .upkeep
-            .next_search
-            .take_if(|time| *time <= now)
-            .is_some()
-        {
-            self.fetch_back(bucket, now)?;
+        if self.upkeep.next_search.take_if(|time| *time <= now).is_some() {
+            self.fetch_back(mirror, bucket, now)?;
         }
-        let upkeep = &self.bucket.upkeep;
+        let upkeep = &self.upkeep;
         let is_due = [upkeep.held.next, upkeep.unanswered.next, upkeep.queue.next].map(|time| time <= now);
-        let mut has_more = is_due[0] && upkeep.deletes_count == 0 && self.check_held(bucket, now)?;
+        let mut has_more = is_due[0] && upkeep.deletes_count == 0 && self.check_held(mirror, bucket, now)?;
         if is_due[1] {
-            let paths = self.next_paths(UNANSWERED, self.bucket.upkeep.unanswered.position.as_deref())?;
+            let paths = mirror.next_paths(UNANSWERED, self.upkeep.unanswered.position.as_deref())?;
             for path in &paths {
-                if self.is_unanswered(path)? || !self.has_room() {
-                    self.bucket.upkeep.unanswered.kept_count += 1;
+                if mirror.is_unanswered(path)? || !mirror.has_room() {
+                    self.upkeep.unanswered.kept_count += 1;
                 } else {
-                    self.end_unanswered(path)?;
+                    mirror.end_unanswered(path)?;
                 }
             }
-            has_more |= self.bucket.upkeep.unanswered.advance(paths.last().cloned(), now);
+            has_more |= self.upkeep.unanswered.advance(paths.last().cloned(), now);
         }
-        Ok(has_more | (is_due[2] && self.check_queue(now)?))
+        Ok(has_more | (is_due[2] && self.check_queue(mirror, now)?))
     }
 
+    fn check_queue(&mut self, mirror: &mut Mirror, now: Instant) -> Result<bool, Error> {
+        let view = mirror.context.client.view();
+        let mut queue = self
+            .upkeep
+            .queue
+            .position
+            .take()
+            .unwrap_or_else(|| CacheQueue::new(mirror.key));
+        for _ in 0..STEP_MAX_COUNT {
+            let Some(queued) = queue.next(view.as_ref())? else {
+                return Ok(self.upkeep.queue.advance(None, now));
+            };
+            let is_kept = mirror.cached_row(view.as_ref(), &queued)?.is_some();
+            self.upkeep.queue.kept_count += u32::from(is_kept);
+        }
+        Ok(self.upkeep.queue.advance(Some(queue), now))
+    }
+
+    /// Deletes the next held objects if nothing needs them. Only the bin and readers should do so for long.
+    fn check_held(&mut self, mirror: &mut Mirror, bucket: &Rc<Bucket>, now: Instant) -> Result<bool, Error> {
+        let keys = mirror.next_paths(HELD, self.upkeep.held.position.as_deref())?;
+        let may_delete = mirror
+            .context
+            .registrar
+            .registry()
+            .removal_hold(mirror.key.association)
+            .is_none();
+        for key in &keys {
+            let object = bucket.remote(key, None);
+            let row = mirror
+                .rows
+                .get(&row_key(mirror.key, HELD, key))?
+                .filter(|row| !row.is_empty());
+            let until_ms = row.map(|row| decode::<i64>(&row)).transpose()?;
+            // The end of the mode does not wait a day for a copy that hardly ever arrives.
+            let may_wait = !mirror.progress.is_fetching_back();
+            let is_kept = (may_wait && until_ms > Some(trusted_clock::now().earliest_ms()))
+                || bucket.unfinished.borrow().contains(key)
+                || (bucket.is_needed(&object)? && BucketRule::KeepHeld.applies());
+            let since = self.upkeep.unneeded.remove(key).unwrap_or_else(clock::monotonic);
+            if may_delete && !is_kept {
+                if mirror.context.rounds.flush(mirror.key.association, since) {
+                    self.delete_held(mirror, bucket, key.clone(), may_wait && until_ms.is_none());
+                } else if self.upkeep.unneeded.len() < UNNEEDED_MAX_COUNT {
+                    self.upkeep.unneeded.insert(key.clone(), since);
+                }
+                continue;
+            }
+            self.upkeep.held.kept_count += 1;
+            for file in bucket.dependents(&object)? {
+                let Some(path) = file.path.as_ref().map(ToString::to_string) else {
+                    continue;
+                };
+                match mirror
+                    .files
+                    .below(&path)
+                    .filter(|_| mirror.files.shows_file(&path, false))
+                {
+                    Some(path)
+                        if mirror.missing.get(path).is_some()
+                            || mirror.conflict(path)?.is_some()
+                            || mirror.is_unanswered(path)?
+                            || mirror.progress.bucket.removals.held().is_some()
+                            || !mirror.has_room() => {}
+                    Some(path) => mirror.look_at(path, Doubt::Existence, false)?,
+                    None => mirror.request_content(file),
+                }
+            }
+        }
+        Ok(self.upkeep.held.advance(keys.last().cloned(), now))
+    }
+
+    /// Deletes a held object.
+    ///
+    /// With `may_appear`, the row of a missing one stays, because its copy may arrive late.
+    fn delete_held(&mut self, mirror: &mut Mirror, bucket: &Rc<Bucket>, key: String, may_appear: bool) {
+        let (bucket, row) = (Rc::clone(bucket), row_key(mirror.key, HELD, &key));
+        let delete = async move {
+            if may_appear && bucket.look(&key).await?.is_none() {
+                return Ok(false);
+            }
+            // A power cut or the loss of the disk must not bring back a file that refers to the object.
+            bucket.commit(bucket.source(), Command::All(Vec::new())).await?;
+            bucket
+                .context
+                .wait_until_shipped(bucket.files.association)
+                .await?;
+            match bucket.target.store.delete(&location_of(&key)?).await {
+                Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(true),
+                Err(error) => Err(TransferError::from(error)),
+            }
+        };
+        self.upkeep.deletes_count += 1;
+        mirror.spawn_in_bucket(delete, |state, mirror, result| {
+            state.upkeep.deletes_count -= 1;
+            match result {
+                Ok(true) => mirror.rows.remove(row),
+                Ok(false) => {
+                    mirror
+                        .rows
+                        .put(row, encode(&(trusted_clock::stamp_ms() + UNANSWERED_MS))?);
+                    Ok(())
+                }
+                Err(error) => {
+                    state.upkeep.held.kept_count += FAILURE_ROWS;
+                    mirror.note_background_failure(&error)
+                }
+            }
+        });
+    }
+
+    /// Requests some evicted files that have left the directory, such as copies.
+    ///
+    /// After a change of the mode it requests all evicted files, and ends the mode once there is none.
+    fn fetch_back(&mut self, mirror: &mut Mirror, bucket: &Rc<Bucket>, now: Instant) -> Result<(), Error> {
+        let (client, association, is_ending) = (
+            &mirror.context.client,
+            mirror.key.association,
+            mirror.progress.is_fetching_back(),
+        );
+        let (registry, usage) = (mirror.context.registrar.current(), client.usage(association)?);
+        let directories = Vec::from_iter(bucket_directories(&registry, association).map(|(_, path)| path));
+        let mut bytes = usage.files.evicted_bytes;
+        if is_ending {
+            bytes = bytes.saturating_add(usage.bin.evicted_bytes);
+        } else {
+            for directory in &directories {
+                bytes = bytes.saturating_sub(client.usage_of(association, directory)?.evicted_bytes);
+            }
+        }
+        let upkeep = &mut self.upkeep;
+        if std::mem::replace(&mut upkeep.awaited_bytes, bytes) != bytes {
+            upkeep.stalled = (0, now);
+        }
+        if bytes == 0 {
+            upkeep.lost_count = 0;
+        }
+        if (bytes == 0 && !is_ending) || now < upkeep.stalled.1 {
+            upkeep.next_search = Some(now + ROUND_PAUSE);
+            return Ok(());
+        }
+        let is_wanted = move |file: &RemoteFile| {
+            (is_ending && BucketRule::FetchBack.applies())
+                || file
+                    .path
+                    .as_ref()
+                    .is_some_and(|path| directories.iter().all(|top| path.strip_prefix(top).is_none()))
+        };
+        let (bucket, is_stalled) = (Rc::clone(bucket), upkeep.stalled.0 > 0);
+        let search = async move {
+            let files = find_evicted(&bucket.context, &bucket.files, FETCHED_MAX_COUNT, is_wanted).await?;
+            let lost = if is_stalled {
+                bucket.count_lost(&files).await.ok()
+            } else {
+                None
+            };
+            Ok::<_, Error>((files, lost))
+        };
+        mirror.spawn_in_bucket(search, move |state, mirror, found| {
+            let ((files, lost), upkeep, end) = (found?, &mut state.upkeep, clock::monotonic());
+            upkeep.lost_count = lost.unwrap_or(upkeep.lost_count).min(files.len() as u64);
+            upkeep.next_search =
+                Some(end + ROUND_PAUSE + ((end - now) * SEARCH_REST_FACTOR).min(STALLED_PAUSE_MAX));
+            if !(is_ending && files.is_empty()) {
+                let count = upkeep.stalled.0.saturating_add(1);
+                upkeep.stalled = (
+                    count,
+                    end + Backoff::new(ROUND_PAUSE, STALLED_PAUSE_MAX).delay_after(count),
+                );
+            }
+            let may_end = is_ending
+                && files.is_empty()
+                && !mirror.has_open_outside_change()
+                && !mirror.progress.phase().is_listing()
+                && mirror.progress.conflicts == 0
+                && mirror.next_paths(HELD, None)?.is_empty();
+            // Only a search during which no step has run proves that no file needs the bucket.
+            if std::mem::replace(&mut state.upkeep.is_draining, may_end) && may_end {
+                mirror.progress.bucket = BucketProgress::default();
+                mirror.progress.apply(Input::List);
+            }
+            files.into_iter().for_each(|file| mirror.request_content(file));
+            Ok(())
+        });
+        Ok(())
+    }
+}
+
+impl Mirror {
     /// Returns true if an unanswered request may have changed the object of a path, or may still do so.
     pub(super) fn may_be_own_work(&self, path: &str) -> Result<bool, Error> {
         Ok(self.missing.get(path).is_some_and(|file| file.may_be_sent)
@@ -232,123 +421,6 @@ impl Mirror {
         Ok(rows.into_iter().map(|(path, ())| path).collect())
     }
 
-    fn check_queue(&mut self, now: Instant) -> Result<bool, Error> {
-        let view = self.context.client.view();
-        let mut queue = self
-            .bucket
-            .upkeep
-            .queue
-            .position
-            .take()
-            .unwrap_or_else(|| CacheQueue::new(self.key));
-        for _ in 0..STEP_MAX_COUNT {
-            let Some(queued) = queue.next(view.as_ref())? else {
-                return Ok(self.bucket.upkeep.queue.advance(None, now));
-            };
-            let is_kept = self.cached_row(view.as_ref(), &queued)?.is_some();
-            self.bucket.upkeep.queue.kept_count += u32::from(is_kept);
-        }
-        Ok(self.bucket.upkeep.queue.advance(Some(queue), now))
-    }
-
-    /// Deletes the next held objects if nothing needs them. Only the bin and readers should do so for long.
-    fn check_held(&mut self, bucket: &Rc<Bucket>, now: Instant) -> Result<bool, Error> {
-        let keys = self.next_paths(HELD, self.bucket.upkeep.held.position.as_deref())?;
-        let may_delete = self
-            .context
-            .registrar
-            .registry()
-            .removal_hold(self.key.association)
-            .is_none();
-        for key in &keys {
-            let object = bucket.remote(key, None);
-            let row = self
-                .rows
-                .get(&row_key(self.key, HELD, key))?
-                .filter(|row| !row.is_empty());
-            let until_ms = row.map(|row| decode::<i64>(&row)).transpose()?;
-            // The end of the mode does not wait a day for a copy that hardly ever arrives.
-            let may_wait = !self.progress.is_fetching_back();
-            let is_kept = (may_wait && until_ms > Some(trusted_clock::now().earliest_ms()))
-                || bucket.unfinished.borrow().contains(key)
-                || (bucket.is_needed(&object)? && BucketRule::KeepHeld.applies());
-            let since = self
-                .bucket
-                .upkeep
-                .unneeded
-                .remove(key)
-                .unwrap_or_else(clock::monotonic);
-            if may_delete && !is_kept {
-                if self.context.rounds.flush(self.key.association, since) {
-                    self.delete_held(bucket, key.clone(), may_wait && until_ms.is_none());
-                } else if self.bucket.upkeep.unneeded.len() < UNNEEDED_MAX_COUNT {
-                    self.bucket.upkeep.unneeded.insert(key.clone(), since);
-                }
-                continue;
-            }
-            self.bucket.upkeep.held.kept_count += 1;
-            for file in bucket.dependents(&object)? {
-                let Some(path) = file.path.as_ref().map(ToString::to_string) else {
-                    continue;
-                };
-                match self
-                    .files
-                    .below(&path)
-                    .filter(|_| self.files.shows_file(&path, false))
-                {
-                    Some(path)
-                        if self.missing.get(path).is_some()
-                            || self.conflict(path)?.is_some()
-                            || self.is_unanswered(path)?
-                            || self.progress.bucket.removals.held().is_some()
-                            || !self.has_room() => {}
-                    Some(path) => self.look_at(path, Doubt::Existence, false)?,
-                    None => self.request_content(file),
-                }
-            }
-        }
-        Ok(self.bucket.upkeep.held.advance(keys.last().cloned(), now))
-    }
-
-    /// Deletes a held object.
-    ///
-    /// With `may_appear`, the row of a missing one stays, because its copy may arrive late.
-    fn delete_held(&mut self, bucket: &Rc<Bucket>, key: String, may_appear: bool) {
-        let (bucket, row) = (Rc::clone(bucket), row_key(self.key, HELD, &key));
-        let delete = async move {
-            if may_appear && bucket.look(&key).await?.is_none() {
-                return Ok(false);
-            }
-            // A power cut or the loss of the disk must not bring back a file that refers to the object.
-            bucket.commit(bucket.source(), Command::All(Vec::new())).await?;
-            bucket
-                .context
-                .wait_until_shipped(bucket.files.association)
-                .await?;
-            match bucket.target.store.delete(&location_of(&key)?).await {
-                Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(true),
-                Err(error) => Err(TransferError::from(error)),
-            }
-        };
-        self.bucket.upkeep.deletes_count += 1;
-        self.spawn(delete, |mirror, result| {
-            mirror.bucket.upkeep.deletes_count -= 1;
-            match result {
-                Ok(true) => mirror.rows.remove(row),
-                Ok(false) => {
-                    mirror
-                        .rows
-                        .put(row, encode(&(trusted_clock::stamp_ms() + UNANSWERED_MS))?);
-                    Ok(())
-                }
-                Err(error) => {
-                    mirror.bucket.upkeep.held.kept_count += FAILURE_ROWS;
-                    mirror.note_background_failure(&error)
-                }
-            }
-        });
-    }
-
     fn request_content(&self, file: RemoteFile) {
         // Nobody receives it while the node stops.
         let _ = self.context.accesses.send(FileAccess::Wanted(
@@ -366,81 +438,5 @@ impl Mirror {
         let can_write = self.progress.bucket.refusal.is_none();
         let is_open = |file: &MissingFile| file.attempts == 0 || (can_write && !file.is_lost);
         self.missing.iter().any(|file| file.is_outside && is_open(file))
-    }
-
-    /// Requests some evicted files that have left the directory, such as copies.
-    ///
-    /// After a change of the mode it requests all evicted files, and ends the mode once there is none.
-    fn fetch_back(&mut self, bucket: &Rc<Bucket>, now: Instant) -> Result<(), Error> {
-        let (client, association, is_ending) = (
-            &self.context.client,
-            self.key.association,
-            self.progress.is_fetching_back(),
-        );
-        let (registry, usage) = (self.context.registrar.current(), client.usage(association)?);
-        let directories = Vec::from_iter(bucket_directories(&registry, association).map(|(_, path)| path));
-        let mut bytes = usage.files.evicted_bytes;
-        if is_ending {
-            bytes = bytes.saturating_add(usage.bin.evicted_bytes);
-        } else {
-            for directory in &directories {
-                bytes = bytes.saturating_sub(client.usage_of(association, directory)?.evicted_bytes);
-            }
-        }
-        let upkeep = &mut self.bucket.upkeep;
-        if std::mem::replace(&mut upkeep.awaited_bytes, bytes) != bytes {
-            upkeep.stalled = (0, now);
-        }
-        if bytes == 0 {
-            upkeep.lost_count = 0;
-        }
-        if (bytes == 0 && !is_ending) || now < upkeep.stalled.1 {
-            upkeep.next_search = Some(now + ROUND_PAUSE);
-            return Ok(());
-        }
-        let is_wanted = move |file: &RemoteFile| {
-            (is_ending && BucketRule::FetchBack.applies())
-                || file
-                    .path
-                    .as_ref()
-                    .is_some_and(|path| directories.iter().all(|top| path.strip_prefix(top).is_none()))
-        };
-        let (bucket, is_stalled) = (Rc::clone(bucket), upkeep.stalled.0 > 0);
-        let search = async move {
-            let files = find_evicted(&bucket.context, &bucket.files, FETCHED_MAX_COUNT, is_wanted).await?;
-            let lost = if is_stalled {
-                bucket.count_lost(&files).await.ok()
-            } else {
-                None
-            };
-            Ok::<_, Error>((files, lost))
-        };
-        self.spawn(search, move |mirror, found| {
-            let ((files, lost), upkeep, end) = (found?, &mut mirror.bucket.upkeep, clock::monotonic());
-            upkeep.lost_count = lost.unwrap_or(upkeep.lost_count).min(files.len() as u64);
-            upkeep.next_search =
-                Some(end + ROUND_PAUSE + ((end - now) * SEARCH_REST_FACTOR).min(STALLED_PAUSE_MAX));
-            if !(is_ending && files.is_empty()) {
-                let count = upkeep.stalled.0.saturating_add(1);
-                upkeep.stalled = (
-                    count,
-                    end + Backoff::new(ROUND_PAUSE, STALLED_PAUSE_MAX).delay_after(count),
-                );
-            }
-            let may_end = is_ending
-                && files.is_empty()
-                && !mirror.has_open_outside_change()
-                && !mirror.progress.is_listing
-                && mirror.progress.conflicts == 0
-                && mirror.next_paths(HELD, None)?.is_empty();
-            // Only a search during which no step has run proves that no file needs the bucket.
-            if std::mem::replace(&mut mirror.bucket.upkeep.is_draining, may_end) && may_end {
-                mirror.progress.bucket = BucketProgress::default();
-                mirror.progress.begin_listing(false);
-            }
-            files.into_iter().for_each(|file| mirror.request_content(file));
-            Ok(())
-        });
-        Ok(())
     }
 }

@@ -2,8 +2,8 @@
 
 use filegrid_tree::FileRow;
 
-use super::rows::{ConflictKind, ObjectRow};
 use crate::history::DataHistory;
+use crate::mirrors::rows::{ConflictKind, ObjectRow};
 use crate::object_info::ObjectInfo;
 
 /// Writer of an object, as its metadata tell.

@@ -1,7 +1,7 @@
 //! Decides what makes the object of a path equal to its file. Pure.
 
-use super::missing_files::Doubt;
-use super::settings::MirrorMode;
+use crate::mirrors::missing_files::Doubt;
+use crate::mirrors::settings::MirrorMode;
 
 /// State of a path in the tree and at the target.
 #[derive(Debug, Clone, Copy)]

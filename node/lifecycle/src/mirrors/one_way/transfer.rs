@@ -5,20 +5,19 @@
 
 use std::sync::Arc;
 
-use filegrid_base::error::Error;
 use filegrid_jobs::{Job, Turn};
-use filegrid_store::StoreError;
 use filegrid_targets::OpenTarget;
 use filegrid_tree::{FileRow, TreePath};
 use object_store::ObjectStoreExt as _;
 
-use super::kind::{MirrorKind, StartedWith};
 use super::ownership::{Expectation, FoundObject, Verdict, Writer};
-use super::rows::{ConflictKind, ObjectRow};
-use super::settings::{MirroredFiles, may_share_place};
 use crate::context::LifecycleContext;
 use crate::history::DataHistory;
 use crate::holders::{AtTarget, Holder, find_holder};
+use crate::mirrors::kind::{MirrorKind, StartedWith};
+use crate::mirrors::rows::{ConflictKind, ObjectRow};
+use crate::mirrors::settings::{MirroredFiles, may_share_place};
+use crate::mirrors::steps::unavailable;
 use crate::object_info::{ObjectInfo, ObjectOwner};
 use crate::upload::{FileToUpload, TransferError, has_content_of, location_of, upload};
 
@@ -351,8 +350,4 @@ impl Transfer {
             Err(error) => Err(error.into()),
         }
     }
-}
-
-pub(super) fn unavailable(error: Error) -> TransferError {
-    StoreError::Unavailable(error.to_string()).into()
 }
