@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use filegrid_api::ServicePorts;
 use filegrid_auth::{Login, RegistryCache, RegistryWriter, SecretBox};
+use filegrid_backups::Backups;
 use filegrid_base::local_groups::Hold;
 use filegrid_base::metrics::Health;
 use filegrid_base::shard_load::ShardLoads;
@@ -14,6 +15,7 @@ use filegrid_cluster::relay::RelayedSshSession;
 use filegrid_files::SharedGate;
 use filegrid_ftp::PublicAddresses;
 use filegrid_http::relay::GroupRouter;
+use filegrid_jobs::JobThread;
 use filegrid_lifecycle::Lifecycle;
 use filegrid_net::ConnectionLimiter;
 use filegrid_net::tls::{NodeTls, Tls};
@@ -63,8 +65,12 @@ pub(crate) struct NodeContext {
     pub webhooks: Arc<WebhookService>,
     /// Storage targets of mirrors and archives.
     pub targets: Arc<Targets>,
-    /// Runs mirrors, retention, recalls and recovery.
+    /// Mirrors, retention, recalls, expectations and flows.
     pub lifecycle: Arc<Lifecycle>,
+    /// Backups, and the recovery of lost files.
+    pub backups: Backups,
+    /// Runs the jobs of both. Clients read archived files through it until [`JobThread::close`].
+    pub job_thread: JobThread,
     /// Logins to API users and accounts.
     pub login: Arc<Login>,
     /// Client of the metadata cluster.
@@ -112,6 +118,7 @@ impl NodeContext {
             webhooks: Arc::clone(&self.webhooks),
             targets: Arc::clone(&self.targets),
             lifecycle: Arc::clone(&self.lifecycle),
+            backups: self.backups.clone(),
             providers: Arc::clone(&self.providers),
         }
     }

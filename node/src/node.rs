@@ -157,7 +157,7 @@ impl Node {
         }
         if !config.is_passive {
             context.webhooks.thread.begin();
-            context.lifecycle.thread.begin();
+            context.job_thread.begin();
         } else if seat.front.is_none() {
             tracing::info!("passive start: no flows, mirrors or other jobs; storage targets are only read");
         }
@@ -234,7 +234,7 @@ impl Node {
         // These store their state in the logs, which the shards close.
         context.webhooks.thread.stop();
         context.webhooks.thread.close();
-        context.lifecycle.thread.stop();
+        context.job_thread.stop();
         context.stop.store(true, Ordering::Release);
         let mut closed = vec![Position::default(); usize::from(context.shared.state.logs)];
         let mut failure = None;
@@ -251,7 +251,7 @@ impl Node {
                 }
             }
         }
-        context.lifecycle.thread.close();
+        context.job_thread.close();
         drop(self.sftp);
         let starts = &context.shared.starts;
         let close = || data_dir::on_disk(|disk| async move { starts.close(&disk, closed).await });
@@ -320,7 +320,7 @@ impl Node {
         if !self.context.webhooks.thread.is_running() {
             return Err("the delivery of webhooks has stopped: see the log above".to_owned());
         }
-        if !self.context.lifecycle.thread.is_running() {
+        if !self.context.job_thread.is_running() {
             return Err("the thread for storage targets has stopped: see the log above".to_owned());
         }
         if !self.context.cluster.is_running() {

@@ -9,12 +9,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc as blocking};
 use std::time::Duration;
 
+use filegrid_backups::recovery;
 use filegrid_base::mailbox::Mailbox;
 use filegrid_base::{shard_load, uring};
 use filegrid_cluster::metadata::MetadataClient;
 use filegrid_cluster::shipping::LogShipper;
 use filegrid_ftp::FtpHandoff;
-use filegrid_lifecycle::recovery;
 use filegrid_net::Handoff;
 use filegrid_sftp::SessionStart;
 use filegrid_store::disk::Disk;

@@ -42,6 +42,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use filegrid_auth::{Authenticator, Login, Principal, RegistryWriter, Scope, SecretBox};
+use filegrid_backups::Backups;
 use filegrid_base::client_network::network;
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{self, Party};
@@ -101,8 +102,10 @@ pub struct Engines {
     pub webhooks: Arc<WebhookService>,
     /// Storage targets of mirrors and archives.
     pub targets: Arc<Targets>,
-    /// Mirrors, retention rules and recovery.
+    /// Mirrors, retention rules, expectations and flows.
     pub lifecycle: Arc<Lifecycle>,
+    /// Backups, and the recovery of lost files.
+    pub backups: Backups,
     /// Client of the providers of single sign-on.
     pub providers: Arc<ProviderClient>,
 }

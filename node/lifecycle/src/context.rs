@@ -1,7 +1,7 @@
 //! State that all jobs with storage targets share.
 
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use filegrid_auth::RegistryWriter;
 use filegrid_base::metrics::Health;
@@ -15,11 +15,11 @@ use filegrid_targets::{FileAccess, Targets};
 use filegrid_tree::AssociationId;
 use tokio::sync::mpsc;
 
-use crate::backups::SavedRounds;
 use crate::mirrors::{is_checking_age, older_data_reason};
+use crate::saved_rounds::SavedRounds;
 use crate::target_work::TargetWork;
 
-/// Everything that mirrors, retention and recovery need. Cheap to clone.
+/// Everything that mirrors, retention, backups and recovery need. Cheap to clone.
 #[derive(Clone)]
 pub struct LifecycleContext {
     /// Registry, which has the mirrors and retention rules.
@@ -29,7 +29,7 @@ pub struct LifecycleContext {
     /// Reads and changes files.
     pub client: StoreClient,
     /// Readers of remote content, and the space of its cache.
-    pub(crate) cache: CachedContent,
+    pub cache: CachedContent,
     /// Requests the content of files.
     pub(crate) accesses: mpsc::UnboundedSender<FileAccess>,
     /// Files that clients may not have finished. The gate of the node marks them.
@@ -39,9 +39,9 @@ pub struct LifecycleContext {
     /// Runs the steps of flows.
     pub steps: Arc<StepRunner>,
     /// Running work that depends on them.
-    pub(crate) work: Arc<TargetWork>,
-    /// Rounds of the backups.
-    pub(crate) rounds: Arc<SavedRounds>,
+    pub work: Arc<TargetWork>,
+    /// Rounds of the backups, which set this before any job runs.
+    pub rounds: Arc<OnceLock<Box<dyn SavedRounds>>>,
     /// Client of the metadata cluster.
     pub cluster: Arc<MetadataClient>,
     /// Receives the state for the metrics.
@@ -56,7 +56,7 @@ pub struct LifecycleContext {
 
 impl LifecycleContext {
     /// Creates the supervisor of a kind of job.
-    pub(crate) fn supervise<K: JobKind>(&self, kind: K) -> Arc<Supervisor<K>> {
+    pub fn supervise<K: JobKind>(&self, kind: K) -> Arc<Supervisor<K>> {
         Supervisor::new(kind, self.registrar.registry(), &self.events, self.node)
     }
 
@@ -89,7 +89,7 @@ impl LifecycleContext {
     /// # Errors
     ///
     /// If the log is fenced.
-    pub(crate) async fn wait_until_shipped(&self, association: AssociationId) -> Result<(), StoreError> {
+    pub async fn wait_until_shipped(&self, association: AssociationId) -> Result<(), StoreError> {
         self.client.wait_for_log(association).await?;
         self.cluster.wait_shipped(log_of(association, self.logs)).await;
         Ok(())

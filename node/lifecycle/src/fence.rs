@@ -19,7 +19,7 @@ use crate::context::LifecycleContext;
 use crate::mirrors::bucket_rules::BucketRule;
 
 /// Empty file in `DATA`, from a restore until the server has raised its epoch.
-pub(crate) const RESTORED_FILE: &str = "restored";
+pub const RESTORED_FILE: &str = "restored";
 /// Interval between two attempts to raise that epoch.
 const RAISE_RETRY: Duration = Duration::from_secs(5);
 
@@ -85,28 +85,6 @@ async fn raise_epoch(
     Ok(())
 }
 
-/// See [`Lifecycle::reclaim`].
-pub(crate) async fn reclaim(context: &LifecycleContext, author: Author) -> Result<(), Error> {
-    let targets = &context.targets;
-    targets
-        .check_not_passive()
-        .map_err(|error| Error::Conflict(format!("cannot reclaim the buckets: {error}")))?;
-    let higher = targets.run(Arc::clone(targets).read_higher_epochs()).await?;
-    if higher.is_empty() {
-        return Err(Error::Conflict(
-            "cannot reclaim the buckets: no other server is known to have superseded this one".to_owned(),
-        ));
-    }
-    let registry = context.registrar.current();
-    for tenant in registry.associations() {
-        let association = tenant.association().key;
-        if higher.contains_key(&association) || higher.contains_key(&AssociationId::NIL) {
-            filegrid_flows::disable_after_loss(&context.registrar, association, clock::now_ms()).await?;
-        }
-    }
-    raise_epoch(context, &higher, author).await
-}
-
 impl Lifecycle {
     /// Takes the buckets back from the server that has superseded this installation.
     ///
@@ -116,6 +94,24 @@ impl Lifecycle {
     ///
     /// [`Error::Conflict`] if nothing is superseded. Otherwise if the metadata cluster does not accept the changes.
     pub async fn reclaim(&self, author: Author) -> Result<(), Error> {
-        reclaim(&self.context, author).await
+        let context = &self.context;
+        let targets = &context.targets;
+        targets
+            .check_not_passive()
+            .map_err(|error| Error::Conflict(format!("cannot reclaim the buckets: {error}")))?;
+        let higher = targets.run(Arc::clone(targets).read_higher_epochs()).await?;
+        if higher.is_empty() {
+            return Err(Error::Conflict(
+                "cannot reclaim the buckets: no other server is known to have superseded this one".to_owned(),
+            ));
+        }
+        let registry = context.registrar.current();
+        for tenant in registry.associations() {
+            let association = tenant.association().key;
+            if higher.contains_key(&association) || higher.contains_key(&AssociationId::NIL) {
+                filegrid_flows::disable_after_loss(&context.registrar, association, clock::now_ms()).await?;
+            }
+        }
+        raise_epoch(context, &higher, author).await
     }
 }

@@ -20,12 +20,12 @@ use serde::{Deserialize, Serialize};
 /// Gaps that are remembered. A start without a change since the one before adds none.
 const GAPS_MAX_COUNT: usize = 200;
 /// Largest difference between the clocks of a target and this node. Stores refuse requests beyond it.
-pub(crate) const CLOCK_OFFSET_MAX_MS: i64 = 900_000;
+pub const CLOCK_OFFSET_MAX_MS: i64 = 900_000;
 
 /// Versions that a log cannot have created. All are in Unix microseconds.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct DataHistory {
+pub struct DataHistory {
     /// Version from which on the log has seen all files, except for those of the gaps.
     known_since: u64,
     /// Periods between a last change and the next start, in order.
@@ -45,7 +45,7 @@ impl DataHistory {
     /// # Errors
     ///
     /// If the tree cannot be read.
-    pub(crate) fn read(view: &dyn View, log: u8) -> Result<Option<Self>, Error> {
+    pub fn read(view: &dyn View, log: u8) -> Result<Option<Self>, Error> {
         read(view, &Consumer::DataHistory.key(&[&[log]]))
     }
 
@@ -54,7 +54,7 @@ impl DataHistory {
     /// # Errors
     ///
     /// If the tree cannot be read.
-    pub(crate) fn of(view: &dyn View, association: AssociationId, logs: u8) -> Result<Self, Error> {
+    pub fn of(view: &dyn View, association: AssociationId, logs: u8) -> Result<Self, Error> {
         let own = Self::read(view, log_of(association, logs))?.unwrap_or_default();
         let inherited = read(view, &Consumer::InheritedHistory.key(&[association.as_bytes()]))?;
         Ok(match inherited {
@@ -75,7 +75,7 @@ impl DataHistory {
     }
 
     /// Returns the row by which an association takes this history along if it moves at a time.
-    pub(crate) fn inherited_row(&self, association: AssociationId, now: u64) -> (Vec<u8>, Option<Vec<u8>>) {
+    pub fn inherited_row(&self, association: AssociationId, now: u64) -> (Vec<u8>, Option<Vec<u8>>) {
         (
             Consumer::InheritedHistory.key(&[association.as_bytes()]),
             serde_json::to_vec(&(now, self)).ok(),
@@ -84,7 +84,7 @@ impl DataHistory {
 
     /// Returns the row that stores the history of a log.
     #[must_use]
-    pub(crate) fn row(&self, log: u8) -> (Vec<u8>, Option<Vec<u8>>) {
+    pub fn row(&self, log: u8) -> (Vec<u8>, Option<Vec<u8>>) {
         // The type always serialises.
         (
             Consumer::DataHistory.key(&[&[log]]),
@@ -96,7 +96,7 @@ impl DataHistory {
     ///
     /// `known_until` is the time of the last change that the metadata cluster has of a lost log before it.
     #[must_use]
-    pub(crate) fn begin(now: u64, known_until: Option<u64>) -> Self {
+    pub fn begin(now: u64, known_until: Option<u64>) -> Self {
         Self {
             losses: 0,
             known_since: now,
@@ -105,7 +105,7 @@ impl DataHistory {
     }
 
     /// Notes a start of the node. `latest` is the highest version that the log has created.
-    pub(crate) fn note_start(&mut self, latest: u64, now: u64) {
+    pub fn note_start(&mut self, latest: u64, now: u64) {
         match self.gaps.last_mut() {
             Some(last) if latest < last.end => last.end = last.end.max(now),
             _ => self.gaps.push(self.known_since.max(latest + 1)..now),
@@ -114,7 +114,7 @@ impl DataHistory {
     }
 
     /// Notes that a restore knows nothing of the time between its last round and now.
-    pub(crate) fn note_loss(&mut self, known_until: u64, now: u64) {
+    pub fn note_loss(&mut self, known_until: u64, now: u64) {
         self.gaps.retain(|gap| gap.start < known_until);
         self.gaps.push(known_until..now);
         self.limit_gaps();
@@ -127,7 +127,7 @@ impl DataHistory {
     }
 
     /// Drops the gaps up to a time, whose objects a recovery has taken.
-    pub(crate) fn fill_until(&mut self, time: u64) {
+    pub fn fill_until(&mut self, time: u64) {
         for gap in &mut self.gaps {
             gap.start = gap.start.max(time);
         }
@@ -136,13 +136,13 @@ impl DataHistory {
 
     /// Returns true if only another copy of `DATA` can have created a version.
     #[must_use]
-    pub(crate) fn is_in_gap(&self, version: u64) -> bool {
+    pub fn is_in_gap(&self, version: u64) -> bool {
         self.gaps.iter().any(|gap| gap.contains(&version))
     }
 
     /// Returns true if a gap overlaps the times from `from_ms` to `to_ms`, in Unix milliseconds.
     #[must_use]
-    pub(crate) fn has_gap_between(&self, from_ms: i64, to_ms: i64) -> bool {
+    pub fn has_gap_between(&self, from_ms: i64, to_ms: i64) -> bool {
         let in_us = |time_ms: i64| u64::try_from(time_ms).unwrap_or(0).saturating_mul(1000);
         let (from, to) = (in_us(from_ms), in_us(to_ms).saturating_add(999));
         self.gaps.iter().any(|gap| gap.start <= to && from < gap.end)
@@ -150,7 +150,7 @@ impl DataHistory {
 
     /// Returns true if an object that has arrived at this time, by the clock of its store, may be of a gap.
     #[must_use]
-    pub(crate) fn may_be_of_gap(&self, arrived_ms: i64) -> bool {
+    pub fn may_be_of_gap(&self, arrived_ms: i64) -> bool {
         self.has_gap_between(
             arrived_ms.saturating_sub(CLOCK_OFFSET_MAX_MS),
             arrived_ms.saturating_add(CLOCK_OFFSET_MAX_MS),
@@ -168,7 +168,7 @@ impl DataHistory {
     }
 
     /// Returns true if the log has seen the file with a version, and so also its end.
-    pub(crate) fn knows(&self, version: u64) -> bool {
+    pub fn knows(&self, version: u64) -> bool {
         version >= self.known_since && !self.is_in_gap(version)
     }
 }

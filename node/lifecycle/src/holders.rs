@@ -163,23 +163,19 @@ fn names_of_object(registry: &Registry, files: &MirroredFiles, key: &str) -> Vec
 /// # Errors
 ///
 /// If the tree cannot be read.
-pub(crate) fn has_lost_tree(view: &dyn View, association: AssociationId) -> Result<bool, Error> {
+pub fn has_lost_tree(view: &dyn View, association: AssociationId) -> Result<bool, Error> {
     let key = Consumer::LostTree.key(&[association.as_bytes()]);
     Ok(view.get(&key, &mut |_| {})?)
 }
 
 /// Returns the key of the request to search a mirror, or the archive of a target.
 #[must_use]
-pub(crate) fn search_key(association: AssociationId, id: Uuid) -> Vec<u8> {
+pub fn search_key(association: AssociationId, id: Uuid) -> Vec<u8> {
     JobKey { association, id }.row(Consumer::Search, &[])
 }
 
 /// Returns true if the recovery has to search a mirror before that may change anything.
-pub(crate) fn awaits_search(
-    view: &dyn View,
-    association: AssociationId,
-    mirror: Uuid,
-) -> Result<bool, Error> {
+pub fn awaits_search(view: &dyn View, association: AssociationId, mirror: Uuid) -> Result<bool, Error> {
     let is_requested = view.get(&search_key(association, mirror), &mut |_| {});
     Ok(is_requested? || has_lost_tree(view, association)?)
 }

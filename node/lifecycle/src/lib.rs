@@ -1,6 +1,7 @@
-//! Jobs on the files of associations: mirrors, retention, recalls, recovery and expectations.
+//! Lifecycle of stored files: the jobs that expect, mirror, archive, evict, recall and delete them.
 //!
-//! Each is a kind of job, and all run on one thread, together with flows. It must not know the protocols of clients.
+//! All run on one thread, together with flows. The crate must not know the protocols of clients, nor how the
+//! installation is saved and restored: `backups` builds on it.
 //!
 //! | module | contents |
 //! |---|---|
@@ -11,8 +12,7 @@
 //! | `cache` | order and amount in which such content leaves the disk again |
 //! | `key_warnings` | reports OpenPGP keys that expire soon |
 //! | `target_logins` | stores the refused logins of targets, and logs in after a repair |
-//! | `recovery` | finds lost files at targets |
-//! | `backups`, `restore` | saves the installation at targets; creates `DATA` from that |
+//! | `saved_rounds` | how mirrors wait for the backups |
 //! | `fence` | stops an installation whose buckets a restored one has taken over |
 //! | `expectations` | reports files that do not arrive by their deadline |
 //! | `context` | state that all jobs share |
@@ -20,34 +20,31 @@
 //! | `object_key`, `object_info` | names and metadata of objects |
 //! | `holders`, `target_work`, `target_change` | files and work that need an object or a target; changes of targets |
 //! | `history` | periods of which `DATA` knows nothing |
-//! | `simulation` | a node with failing targets, in virtual time |
 //!
-//! The crate `lifecycle` depends on `flows`, because retention and recovery ask for the flows' files, and all share one
-//! simulated node. A change of flows therefore recompiles mirrors, but not the other way round.
+//! The crate `lifecycle` depends on `flows`, because retention asks for the flows' files. A change of flows therefore
+//! recompiles mirrors, but not the other way round.
 
 mod archive_checks;
-pub mod backups;
+
 mod cache;
-mod context;
+pub mod context;
 pub mod expectations;
-mod fence;
-mod history;
-mod holders;
+pub mod fence;
+pub mod history;
+pub mod holders;
 mod key_warnings;
 pub mod mirrors;
-mod object_info;
-mod object_key;
+pub mod object_info;
+pub mod object_key;
 mod part_upload;
 mod recalls;
-pub mod recovery;
-pub mod restore;
+
 pub mod retention;
-#[cfg(test)]
-mod simulation;
-mod target_change;
+pub mod saved_rounds;
+pub mod target_change;
 mod target_logins;
-mod target_work;
-mod upload;
+pub mod target_work;
+pub mod upload;
 
 use std::sync::Arc;
 
@@ -59,30 +56,32 @@ use filegrid_base::stop_signal::StopSignal;
 use filegrid_cluster::metadata::MetadataClient;
 use filegrid_common::registry::{Resource, ResourceKind};
 use filegrid_flows::Flows;
-use filegrid_jobs::JobThread;
+
 use filegrid_jobs::rows::keys_between;
 use filegrid_jobs::{JobHealth, JobKey, Supervisor};
 use filegrid_steps::StepRunner;
-use filegrid_store::{CachedContent, Consumer, Shared};
+use filegrid_store::{CachedContent, Consumer, RemoteFile, Shared};
 use filegrid_targets::{TargetReader, Targets};
 use filegrid_tree::AssociationId;
+use futures::future::LocalBoxFuture;
 use tokio::sync::mpsc;
 
 use crate::archive_checks::ArchiveChecks;
-use crate::backups::Backups;
+
 use crate::context::LifecycleContext;
 use crate::expectations::Expectations;
 use crate::key_warnings::KeyWarnings;
 use crate::mirrors::Mirrors;
 use crate::recalls::Recalls;
-use crate::recovery::Recovery;
+
 use crate::retention::RetentionEngine;
 use crate::target_logins::LoginKeeper;
 use crate::target_work::TargetWork;
 
-pub use self::target_change::{check_planned_target_change, check_target_change};
+/// Runs the jobs until the stop.
+pub type RunJobs = Box<dyn FnOnce(StopSignal) -> LocalBoxFuture<'static, ()> + Send>;
 
-/// Runs everything that uses storage targets. All shards share it.
+/// Jobs on the files of all associations of this node. All shards share it.
 pub struct Lifecycle {
     /// State that all jobs share.
     pub context: LifecycleContext,
@@ -94,18 +93,9 @@ pub struct Lifecycle {
     pub expectations: Expectations,
     /// Flows.
     pub flows: Flows,
-    /// Backups.
-    pub backups: Backups,
-    /// Thread of the jobs. Clients read archived files through it until [`JobThread::close`].
-    pub thread: JobThread,
-    others: OtherJobs,
-}
-
-/// Supervisors of the jobs that users do not set up.
-struct OtherJobs {
     key_warnings: Arc<Supervisor<KeyWarnings>>,
     recalls: Arc<Supervisor<Recalls>>,
-    recovery: Arc<Supervisor<Recovery>>,
+
     /// Keeps the stored refusals readable while no job runs.
     _logins: Arc<Supervisor<LoginKeeper>>,
 }
@@ -123,25 +113,24 @@ impl Lifecycle {
             ResourceKind::Expectation => self.expectations.health(key),
             ResourceKind::Mirror => self.mirrors.health(key),
             ResourceKind::Retention => self.retention.health(key),
-            ResourceKind::Key => self.others.key_warnings.health(key),
+            ResourceKind::Key => self.key_warnings.health(key),
             _ => return Ok(None),
         };
         health.map(Some)
     }
 
-    /// Returns the health of the recovery of an association, or else of its recalls.
+    /// Returns the health of the recalls of an association.
     ///
     /// # Errors
     ///
     /// If the tree cannot be read.
-    pub fn recovery_health(&self, association: AssociationId) -> Result<JobHealth, Error> {
-        let key = JobKey::whole(association);
-        let recovery = self.others.recovery.health(key)?;
-        if recovery.has_fault() {
-            Ok(recovery)
-        } else {
-            self.others.recalls.health(key)
-        }
+    pub fn recall_health(&self, association: AssociationId) -> Result<JobHealth, Error> {
+        self.recalls.health(JobKey::whole(association))
+    }
+
+    /// Requests the content of a file that is only at a target, with a lower priority than clients have.
+    pub fn recall(&self, file: RemoteFile) {
+        recalls::request(&self.recalls, file, true, None);
     }
 
     /// Stores what the mirrors of an association must know of this log on another node.
@@ -165,56 +154,15 @@ impl Lifecycle {
         Ok(context.events.write(association, vec![row]).await?)
     }
 
-    /// Starts the thread, and lets the store read archived files. No job runs before [`JobThread::begin`].
-    ///
-    /// # Errors
-    ///
-    /// A message for the operator if the thread cannot start.
-    pub fn start(
-        shared: &Shared,
-        registrar: &Arc<RegistryWriter>,
-        targets: &Arc<Targets>,
-        steps: &Arc<StepRunner>,
-        cluster: &Arc<MetadataClient>,
-        health: &Arc<Health>,
-    ) -> Result<Arc<Self>, String> {
-        let (jobs, run) = LifecycleJobs::new(shared, registrar, targets, steps, cluster, health);
-        let thread = JobThread::start("lifecycle", run)?;
-        targets.set_runtime(thread.runtime().clone());
-        Ok(Arc::new(Self {
-            context: jobs.context,
-            mirrors: jobs.mirrors,
-            retention: jobs.retention,
-            expectations: jobs.expectations,
-            flows: jobs.flows,
-            backups: jobs.backups,
-            others: jobs.others,
-            thread,
-        }))
-    }
-}
-
-/// Jobs without their thread, which the simulation runs on its own.
-struct LifecycleJobs {
-    context: LifecycleContext,
-    mirrors: Mirrors,
-    retention: RetentionEngine,
-    expectations: Expectations,
-    flows: Flows,
-    backups: Backups,
-    others: OtherJobs,
-}
-
-impl LifecycleJobs {
     /// Prepares the jobs, and lets the store read archived files. Also returns the function that runs them.
-    fn new(
+    pub fn new(
         shared: &Shared,
         registrar: &Arc<RegistryWriter>,
         targets: &Arc<Targets>,
         steps: &Arc<StepRunner>,
         cluster: &Arc<MetadataClient>,
         health: &Arc<Health>,
-    ) -> (Self, impl AsyncFnOnce(StopSignal) + Send + use<>) {
+    ) -> (Arc<Self>, RunJobs) {
         let (access, accesses) = mpsc::unbounded_channel();
         shared.set_remote_store(TargetReader::new(Arc::clone(targets), access.clone()));
         let context = LifecycleContext {
@@ -238,11 +186,9 @@ impl LifecycleJobs {
         cache::expect_shares(&context);
         let logins = LoginKeeper::supervisor(&context);
         let (mirrors, retention) = (Mirrors::new(&context), RetentionEngine::new(&context));
-        let backups = Backups::new(&context, &mirrors, shared.state.starts);
         let key_warnings = KeyWarnings::supervisor(&context);
         let archive_checks = ArchiveChecks::supervisor(&context);
         let recalls = Recalls::supervisor(&context);
-        let recovery = Recovery::supervisor(&context, &mirrors, &recalls);
         let (expectations, flows) = (
             Expectations::new(&context),
             Flows::new(context.for_flows(), context.node),
@@ -253,20 +199,15 @@ impl LifecycleJobs {
             retention: retention.clone(),
             expectations: expectations.clone(),
             flows: flows.clone(),
-            backups: backups.clone(),
-            others: OtherJobs {
-                key_warnings: Arc::clone(&key_warnings),
-                recalls: Arc::clone(&recalls),
-                recovery: Arc::clone(&recovery),
-                _logins: Arc::clone(&logins),
-            },
+            key_warnings: Arc::clone(&key_warnings),
+            recalls: Arc::clone(&recalls),
+            _logins: Arc::clone(&logins),
         };
         let run = async move |stop: StopSignal| {
             let mut stopped = stop.clone();
             let sources = async {
                 tokio::join!(
                     recalls::follow_accesses(&recalls, &mirrors, accesses),
-                    recovery::watch(&recovery),
                     fence::watch(&context)
                 )
             };
@@ -285,12 +226,10 @@ impl LifecycleJobs {
                 flows.run(stop.clone()),
                 recalls.run(stop.clone()),
                 archive_checks.run(stop.clone()),
-                backups.run(stop.clone()),
-                logins.run(stop.clone()),
-                recovery.run(stop),
+                logins.run(stop),
                 sources,
             );
         };
-        (jobs, run)
+        (Arc::new(jobs), Box::new(move |stop| Box::pin(run(stop))))
     }
 }

@@ -36,7 +36,7 @@ const MTIME_PRECISION_MS: u64 = 2000;
 ///
 /// It names no cluster: an AssociationKey belongs to one, and a cluster that is restored must find its objects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct ObjectOwner {
+pub struct ObjectOwner {
     /// AssociationKey.
     pub association: AssociationId,
     /// ID of the mirror; `None` for the archive.
@@ -110,7 +110,7 @@ pub(crate) fn media_type_of(key: &str) -> Option<&'static str> {
 
 /// An object as the target describes it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct ObjectInfo {
+pub struct ObjectInfo {
     /// Version of the file; `None` if no mirror has written the object, or if the target keeps no metadata.
     pub version: Option<u64>,
     /// Writer of the object; `None` also if it is of version 0.2.0 or earlier.
@@ -141,14 +141,14 @@ impl ObjectInfo {
     /// # Errors
     ///
     /// If the target does not respond, or refuses the request.
-    pub(crate) async fn read(target: &OpenTarget, location: &Path) -> Result<Option<Self>, TargetError> {
+    pub async fn read(target: &OpenTarget, location: &Path) -> Result<Option<Self>, TargetError> {
         Ok(SeenObject::head(target, location).await?.map(|seen| seen.info))
     }
 
     /// Returns true if the object surely has the content of a file.
     ///
     /// A node that has lost its files gives their versions to others. The CRC32 tells them apart.
-    pub(crate) fn is_of(&self, row: &FileRow) -> bool {
+    pub fn is_of(&self, row: &FileRow) -> bool {
         let has_same_crc32 = row.has_crc32() && self.crc32 == Some(row.crc32);
         self.version == Some(row.version) && self.size == row.size && has_same_crc32
     }
@@ -157,7 +157,7 @@ impl ObjectInfo {
     ///
     /// One that a side lacks decides nothing.
     #[must_use]
-    pub(crate) fn may_have_content_of(&self, row: &FileRow) -> bool {
+    pub fn may_have_content_of(&self, row: &FileRow) -> bool {
         let has_same_sha256 = self
             .sha256
             .zip(row.sha256)
@@ -170,7 +170,7 @@ impl ObjectInfo {
 
     /// Returns true for a copy that has the metadata of its original, but not its content.
     #[must_use]
-    pub(crate) fn is_unfinished_copy(&self) -> bool {
+    pub fn is_unfinished_copy(&self) -> bool {
         self.size == 0 && self.crc32.is_some_and(|crc32| crc32 != 0)
     }
 
@@ -178,19 +178,19 @@ impl ObjectInfo {
     ///
     /// The time alone does not tell: all files of one request have the same.
     #[must_use]
-    pub(crate) fn may_be_earlier_version_of(&self, row: &FileRow) -> bool {
+    pub fn may_be_earlier_version_of(&self, row: &FileRow) -> bool {
         row.updated_at.is_some() && self.created_at == Some(row.created_at)
     }
 
     /// Returns true if an object without metadata has the modification time of a file.
     #[must_use]
-    pub(crate) fn has_mtime_of(&self, row: &FileRow) -> bool {
+    pub fn has_mtime_of(&self, row: &FileRow) -> bool {
         self.modified_ms.abs_diff(row.mtime) < MTIME_PRECISION_MS
     }
 
     /// Works like [`ObjectInfo::has_mtime_of`], without a tolerance for targets that round times up.
     #[must_use]
-    pub(crate) fn has_exact_mtime_of(&self, row: &FileRow) -> bool {
+    pub fn has_exact_mtime_of(&self, row: &FileRow) -> bool {
         let (from_ms, to_ms) = self.modification_period();
         (from_ms..=to_ms).contains(&row.mtime)
     }
@@ -199,7 +199,7 @@ impl ObjectInfo {
     ///
     /// Most targets keep seconds.
     #[must_use]
-    pub(crate) fn modification_period(&self) -> (i64, i64) {
+    pub fn modification_period(&self) -> (i64, i64) {
         let rest = if self.modified_ms % 1000 == 0 { 999 } else { 0 };
         (self.modified_ms, self.modified_ms.saturating_add(rest))
     }
@@ -280,7 +280,7 @@ pub(crate) fn key_mark(key: &str) -> (Attribute, AttributeValue) {
 }
 
 /// Returns an entity tag without quotes, which some responses of a store have and others do not.
-pub(crate) fn plain_etag(etag: &str) -> &str {
+pub fn plain_etag(etag: &str) -> &str {
     etag.trim_matches('"')
 }
 

@@ -14,7 +14,7 @@ const ARCHIVE_NAME_MAX_BYTES: usize = 200;
 
 /// Reason why a file cannot have an object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum KeyError {
+pub enum KeyError {
     /// The key would be longer than object stores accept.
     #[error(
         "the path is too long for a target, which accepts {} bytes with the prefix: shorten it",
@@ -81,7 +81,7 @@ pub(crate) fn archive_key(path: &TreePath, version: u64) -> String {
 ///
 /// `None` for any other key.
 #[must_use]
-pub(crate) fn parse_archive_key(key: &str) -> Option<(u64, Option<String>)> {
+pub fn parse_archive_key(key: &str) -> Option<(u64, Option<String>)> {
     let below = key
         .strip_prefix(ARCHIVE_DIRECTORY)
         .filter(|below| below.starts_with('/'))?;

@@ -201,7 +201,12 @@ async fn run_check(
     }
 }
 
-async fn check_associations(
+/// Checks the files of all associations that may use a target.
+///
+/// # Errors
+///
+/// The reason why some of them need the target as it is.
+pub async fn check_associations(
     context: &LifecycleContext,
     old: &Resource,
     new: Option<&Resource>,
@@ -266,57 +271,5 @@ async fn check_object(target: Arc<OpenTarget>, file: RemoteFile) -> Result<(), T
         Some(found) if found.may_have_content_of(&file.row) => Ok(()),
         Some(_) => Err(TargetError::of_request("an object has other content there")),
         None => Err(TargetError::of_request("an object is missing there")),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use bytes::Bytes;
-    use filegrid_common::registry::ResourceKind;
-    use filegrid_tree::{BinPolicy, Command, OffloadedFile, Protocol, RemoteContent, Row, TreePath, lookup};
-    use futures::FutureExt as _;
-    use serde_json::json;
-
-    use super::*;
-    use crate::simulation::fixture::{ASSOCIATION, resource, settle, with_node};
-
-    #[test]
-    fn the_removal_of_a_target_sees_the_queued_commit_of_a_dropped_job() {
-        with_node(async |node| {
-            let context = &node.lifecycle.context;
-            let target = resource(ResourceKind::Target, &json!({}));
-            let bin = BinPolicy {
-                keeps_deleted: false,
-                keeps_replaced: false,
-            };
-            node.upload("/a/f", &Bytes::from_static(b"1"), None, bin).await;
-            settle().await;
-            let row = |path| {
-                lookup(
-                    context.client.view().as_ref(),
-                    ASSOCIATION,
-                    &TreePath::from_walk(path),
-                )
-            };
-            let (Ok(Some(Row::Dir(directory))), Ok(Some(Row::File(file)))) = (row("/a"), row("/a/f")) else {
-                panic!("the upload is missing")
-            };
-            let files = vec![OffloadedFile {
-                directory: directory.id,
-                name: "f".to_owned(),
-                version: file.version,
-                remote: RemoteContent {
-                    target: target.id.into_bytes(),
-                    key: "f".to_owned(),
-                    etag: None,
-                },
-            }];
-            let commit = context
-                .client
-                .commit(ASSOCIATION, Protocol::Api.into(), Command::Offload { files });
-            assert!(commit.now_or_never().is_none());
-            let refusal = check_associations(context, &target, None).await.unwrap_err();
-            assert!(refusal.contains("a file has its only content there"), "{refusal}");
-        });
     }
 }

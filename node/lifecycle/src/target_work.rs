@@ -30,9 +30,9 @@ pub(crate) enum Work {
 
 /// Running work that depends on targets.
 #[derive(Debug)]
-pub(crate) struct TargetWork {
+pub struct TargetWork {
     /// Start of this node in Unix microseconds.
-    pub(crate) started: u64,
+    pub started: u64,
     running: Mutex<BTreeMap<Work, usize>>,
     /// Associations for which a search has begun since the start.
     searched: Mutex<BTreeSet<AssociationId>>,
@@ -54,19 +54,19 @@ impl TargetWork {
 
     /// Notes a search for the lost files of an association, during which its targets stay as they are.
     #[must_use]
-    pub(crate) fn begin_search(self: &Arc<Self>, association: AssociationId) -> WorkGuard {
+    pub fn begin_search(self: &Arc<Self>, association: AssociationId) -> WorkGuard {
         self.searched.lock().insert(association);
         self.begin(Work::Search(association))
     }
 
     /// Returns true if such a search has begun since the start of the node.
-    pub(crate) fn has_searched(&self, association: AssociationId) -> bool {
+    pub fn has_searched(&self, association: AssociationId) -> bool {
         self.searched.lock().contains(&association)
     }
 
     /// Returns true during such a search.
     #[must_use]
-    pub(crate) fn is_searching(&self, association: AssociationId) -> bool {
+    pub fn is_searching(&self, association: AssociationId) -> bool {
         self.is_running(Work::Search(association))
     }
 
@@ -89,7 +89,7 @@ impl TargetWork {
 
 /// Mark of running work, which ends when it is dropped.
 #[derive(Debug)]
-pub(crate) struct WorkGuard {
+pub struct WorkGuard {
     all: Arc<TargetWork>,
     work: Work,
 }
@@ -111,7 +111,7 @@ impl LifecycleContext {
     ///
     /// Returns `None` if readers would look for these objects at another place, or if the target is being changed.
     #[must_use]
-    pub(crate) fn refer_to(&self, association: AssociationId, target: &OpenTarget) -> Option<WorkGuard> {
+    pub fn refer_to(&self, association: AssociationId, target: &OpenTarget) -> Option<WorkGuard> {
         let guard = self.work.begin(Work::Commit(target.id));
         if self.work.is_running(Work::Change(target.id)) {
             return None;

@@ -24,7 +24,7 @@ const REFUSALS_MAX_COUNT: usize = 100;
 
 /// Version of a file to upload.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct FileToUpload<'a> {
+pub struct FileToUpload<'a> {
     /// Association of the file, and writer of the object.
     pub owner: ObjectOwner,
     /// Path of the file.
@@ -41,7 +41,7 @@ pub(crate) struct FileToUpload<'a> {
 
 /// Condition of the requests that change a key, and what has become of them.
 #[derive(Debug)]
-pub(crate) struct WriteGuard<'a> {
+pub struct WriteGuard<'a> {
     /// Object that the key must have; `None` if it must be free.
     pub replaced: Option<&'a ObjectMeta>,
     /// Set if a request may still reach the key.
@@ -109,14 +109,14 @@ impl FileToUpload<'_> {
 
 /// Object that an upload has created.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct UploadedObject {
+pub struct UploadedObject {
     /// Entity tag, by which the target identifies the content.
     pub etag: Option<String>,
 }
 
 /// Reason why a file was not copied.
 #[derive(Debug)]
-pub(crate) enum TransferError {
+pub enum TransferError {
     /// The path has another version or no file now.
     Changed,
     /// The target has failed.
@@ -209,7 +209,7 @@ pub(crate) fn location_of(key: &str) -> Result<Path, TransferError> {
 /// # Errors
 ///
 /// See [`TransferError`].
-pub(crate) async fn upload(
+pub async fn upload(
     context: &LifecycleContext,
     target: &OpenTarget,
     file: &FileToUpload<'_>,
@@ -261,11 +261,7 @@ pub(crate) async fn upload(
 /// # Errors
 ///
 /// If the target does not respond, or refuses the request.
-pub(crate) async fn has_content_of(
-    target: &OpenTarget,
-    row: &FileRow,
-    key: &str,
-) -> Result<bool, TransferError> {
+pub async fn has_content_of(target: &OpenTarget, row: &FileRow, key: &str) -> Result<bool, TransferError> {
     let found = match target.store.get(&location_of(key)?).await {
         Ok(found) => found,
         Err(object_store::Error::NotFound { .. }) => return Ok(false),

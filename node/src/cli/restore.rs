@@ -9,12 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
+use filegrid_backups::restore::{RestoreOptions, RestoredAssociation, RestoredData};
 use filegrid_base::clock;
 use filegrid_cluster::metadata::MetadataConfig;
 use filegrid_common::calendar::rfc3339;
 use filegrid_common::target_url::{self, TargetFields};
 use filegrid_common::threads::{new_runtime, spawn};
-use filegrid_lifecycle::restore::{RestoreOptions, RestoredAssociation, RestoredData};
 use filegrid_outbound::{AllowedNetworks, Connector};
 use filegrid_targets::{OpenTarget, TargetCredentials, TargetKind, TargetSettings, Targets};
 use filegrid_tree::AssociationId;
@@ -185,7 +185,7 @@ fn restore_to(config: &Config, options: &Restore, data: &Path) -> Result<Restore
                 }
             },
         };
-        filegrid_lifecycle::restore::restore(&options).await
+        filegrid_backups::restore::restore(&options).await
     })
 }
 

@@ -8,12 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use filegrid_auth::{self as auth, SecretBox};
+use filegrid_backups::recovery;
 use filegrid_base::{clock, uring};
 use filegrid_cluster::metadata::{MetadataClient, MetadataConfig};
 use filegrid_common::atomic_file::sync_parent;
 use filegrid_common::credentials::random_node;
 use filegrid_common::data_version::check_version;
-use filegrid_lifecycle::recovery;
 use filegrid_replication::Term;
 use filegrid_store::disk::{Ballast, Disk, RealDisk};
 use filegrid_store::{NodeState, ServedStart, Shared, StoreError, log_directory};

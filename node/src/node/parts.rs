@@ -5,16 +5,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 use filegrid_auth::{Login, RegistryCache, RegistryWriter, SecretBox};
+use filegrid_backups::{Backups, ServerKeys};
 use filegrid_base::local_groups::Hold;
 use filegrid_base::mailbox::{Mailbox, Sender, mailbox};
 use filegrid_base::metrics::{Health, NO_RELAY};
+use filegrid_base::stop_signal::StopSignal;
 use filegrid_base::uring;
 use filegrid_cluster::metadata::{MetadataClient, SessionContext};
 use filegrid_cluster::relay::{NodeDialer, RelayedSshSession};
 use filegrid_common::credentials::random_node;
 use filegrid_files::SharedGate;
-use filegrid_lifecycle::Lifecycle;
-use filegrid_lifecycle::backups::ServerKeys;
+use filegrid_jobs::JobThread;
+use filegrid_lifecycle::{Lifecycle, RunJobs};
 use filegrid_meta::cluster_state::Start;
 use filegrid_net::ConnectionLimiter;
 use filegrid_replication::Term;
@@ -84,8 +86,10 @@ pub(super) fn create_context(
     let webhooks = start_webhooks(&config, &shared, &registrar, &health)?;
     let targets = open_targets(&config, &registry, &secrets, config.is_passive)?;
     let steps = create_step_runner(&config, &shared, &registry, &secrets)?;
-    let lifecycle = Lifecycle::start(&shared, &registrar, &targets, &steps, &cluster, &health)?;
-    lifecycle.backups.set_keys(ServerKeys {
+    let (lifecycle, run) = Lifecycle::new(&shared, &registrar, &targets, &steps, &cluster, &health);
+    let backups = Backups::new(&lifecycle, shared.state.starts);
+    let job_thread = start_job_thread(run, backups.clone(), &targets)?;
+    backups.set_keys(ServerKeys {
         data: seat.front.map_or(&config, |front| &front.config).data.clone(),
         configured: HostKeys::as_files(&config.raw.sftp_host_keys),
     });
@@ -111,6 +115,8 @@ pub(super) fn create_context(
         webhooks,
         targets,
         lifecycle,
+        backups,
+        job_thread,
         login,
         cluster,
         tls: process.tls,
@@ -164,6 +170,15 @@ fn ssh_parts(
         peers: security.map(|security| NodeDialer::new(security, Arc::clone(registry))),
         arriving,
     })
+}
+
+/// Starts the thread of all jobs that use targets. No job runs before [`JobThread::begin`].
+fn start_job_thread(run: RunJobs, backups: Backups, targets: &Targets) -> Result<JobThread, String> {
+    let thread = JobThread::start("lifecycle", async move |stop: StopSignal| {
+        tokio::join!(run(stop.clone()), backups.run(stop));
+    })?;
+    targets.set_runtime(thread.runtime().clone());
+    Ok(thread)
 }
 
 fn create_gate(registry: &Arc<RegistryCache>, login: &Login, lifecycle: &Lifecycle) -> SharedGate {

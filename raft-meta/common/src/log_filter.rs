@@ -83,7 +83,19 @@ fn with_crate_targets(text: &str) -> String {
             }
         }
     }
-    unnamed + &added + text
+    (unnamed + &added + text)
+        .split(',')
+        .map(with_backups)
+        .collect::<Vec<_>>()
+        .join(",")
+}
+
+/// Repeats a directive about `filegrid_lifecycle` for the modules that are in the crate `backups`.
+fn with_backups(directive: &str) -> String {
+    match directive.trim().strip_prefix("filegrid_lifecycle") {
+        Some(rest) => format!("{directive},filegrid_backups{rest}"),
+        None => directive.to_owned(),
+    }
 }
 
 /// Reports the cause of a failed run, whatever the filter of the log is, and returns the exit code.
@@ -136,6 +148,10 @@ mod tests {
             ("filegrid::storage::recalls", "filegrid_lifecycle::recalls"),
             ("filegrid::relay", "filegrid_cluster::relay::connection_pool"),
             ("filegrid::relay", "filegrid_http::relay::server"),
+            ("filegrid::recovery", "filegrid_backups::recovery::lost_files"),
+            ("filegrid::storage::backups", "filegrid_backups::backups::series"),
+            ("filegrid_lifecycle", "filegrid_backups::restore"),
+            ("filegrid_lifecycle::recovery", "filegrid_backups::recovery"),
             ("filegrid_meta", "filegrid_common::rpc::server"),
             ("filegrid_meta::rpc", "filegrid_common::rpc::server"),
             ("filegrid_meta::raft", "filegrid_meta::raft::member"),

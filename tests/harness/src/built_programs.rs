@@ -10,7 +10,10 @@ use crate::watchdog;
 /// Programs beside the node, with the folders of their own code.
 const PROGRAMS: [(&str, &[&str]); 2] = [
     ("filegrid-meta", &[]),
-    ("filegridctl", &["tools/src", "tools/transfer/src", "node/trust/src"]),
+    (
+        "filegridctl",
+        &["tools/src", "tools/transfer/src", "node/trust/src"],
+    ),
 ];
 /// Code that both programs contain.
 const SHARED_SOURCES: [&str; 4] = [

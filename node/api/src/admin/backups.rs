@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use filegrid_backups::BackupStatus;
 use filegrid_base::error::Error;
 use filegrid_common::registry::{NO_NODE, Registry, ResourceKind};
 use filegrid_http::exchange::Exchange;
 use filegrid_http::relay::NodeQuery;
-use filegrid_lifecycle::backups::BackupStatus;
 use filegrid_tree::AssociationId;
 use serde::Serialize;
 use uuid::Uuid;
@@ -93,7 +93,7 @@ fn writing_groups(registry: &Registry) -> BTreeSet<u64> {
 
 impl Admin {
     pub(super) async fn read_backups(&self, exchange: &mut Exchange) -> Result<(), Error> {
-        let own = self.engines.lifecycle.backups.status();
+        let own = self.engines.backups.status();
         if exchange.is_relayed() {
             return self.json_of(exchange, &own).await;
         }
@@ -126,7 +126,7 @@ impl Admin {
 
 #[cfg(test)]
 mod tests {
-    use filegrid_lifecycle::backups::BackupTarget;
+    use filegrid_backups::BackupTarget;
 
     use super::*;
 

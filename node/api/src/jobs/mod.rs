@@ -309,7 +309,7 @@ impl Engines {
             .next()
             .is_some();
         let recovery = has_mirrors
-            .then(|| self.lifecycle.recovery_health(association))
+            .then(|| self.backups.recovery_health(association))
             .transpose()?;
         all.extend(
             recovery
@@ -387,7 +387,7 @@ impl Admin {
                 page.items.push(serde_json::to_value(job).map_err(internal)?);
             }
         }
-        let backups = self.engines.lifecycle.backups.health();
+        let backups = self.engines.backups.health();
         if backups.has_fault() && crate::request::query::last(exchange.head(), "association")?.is_none() {
             let job = JobOverview {
                 description: format!("node {:016x}", self.cluster.node()),

@@ -13,7 +13,7 @@ use filegrid_common::registry::{Registry, Resource, ResourceKind};
 use filegrid_http::error_wording::FieldFault;
 use filegrid_http::exchange::Exchange;
 use filegrid_http::relay::{NodeQuery, NodeResponse};
-use filegrid_lifecycle::{check_planned_target_change, check_target_change};
+use filegrid_lifecycle::target_change::{check_planned_target_change, check_target_change};
 use filegrid_targets::{ObjectPlace, TargetCredentials, TargetKind, TargetSettings};
 use filegrid_tree::AssociationId;
 use serde::Deserialize;

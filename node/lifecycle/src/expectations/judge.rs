@@ -24,7 +24,7 @@ use super::{ExpectationKind, Outcome, Progress, Verdict, progress_key, settings_
 use crate::context::LifecycleContext;
 
 /// Time after a deadline in which the downloads before it reach the history.
-pub(super) const SETTLE_MS: i64 = 2000;
+pub const SETTLE_MS: i64 = 2000;
 /// Shortest pause between two counts after a missed deadline. Each reads the whole period.
 const RECOUNT_PAUSE_MS: i64 = 2000;
 /// Pause after a long count, as a multiple of its duration.

@@ -6,8 +6,6 @@
 
 mod judge;
 mod settings;
-#[cfg(test)]
-mod tests;
 
 use std::sync::Arc;
 
@@ -20,9 +18,10 @@ use filegrid_jobs::{JobHealth, JobState};
 use filegrid_store::Consumer;
 use serde::{Deserialize, Serialize};
 
-use self::judge::{Judge, SETTLE_MS};
+use self::judge::Judge;
 use crate::context::LifecycleContext;
 
+pub use self::judge::SETTLE_MS;
 pub use self::settings::{Awaited, ExpectationSettings};
 
 /// Smallest step of the clock that repeats deadlines. The judge never sleeps as long.

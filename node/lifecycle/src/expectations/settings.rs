@@ -76,7 +76,12 @@ impl ExpectationSettings {
     /// Scopes that the creator needs: the counts reveal which files exist.
     pub const SCOPES: &'static [Scope] = &[Scope::ExpectationManage, Scope::FileList];
 
-    pub(super) fn deadlines(&self) -> Result<CronSchedule, Error> {
+    /// Returns the schedule of the deadlines.
+    ///
+    /// # Errors
+    ///
+    /// If the schedule or its time zone is invalid.
+    pub fn deadlines(&self) -> Result<CronSchedule, Error> {
         CronSchedule::parse(&self.schedule, &self.time_zone)?.without(&self.holidays)
     }
 

@@ -2,7 +2,7 @@
 
 /// A rule without which files are lost or come back.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum BucketRule {
+pub enum BucketRule {
     /// An eviction needs a fresh HEAD request that shows the agreed entity tag.
     SecondWitness,
     /// Needed content gets a held copy before its key changes.
@@ -23,18 +23,18 @@ pub(crate) enum BucketRule {
     Fence,
 }
 
-#[cfg(test)]
+#[cfg(feature = "simulation")]
 thread_local! {
     /// The rule that the simulation of this thread breaks.
-    pub(crate) static BROKEN: std::cell::Cell<Option<BucketRule>> = const { std::cell::Cell::new(None) };
+    pub static BROKEN: std::cell::Cell<Option<BucketRule>> = const { std::cell::Cell::new(None) };
 }
 
 impl BucketRule {
     /// Returns true, unless a simulation breaks the rule.
     pub(crate) fn applies(self) -> bool {
-        #[cfg(test)]
+        #[cfg(feature = "simulation")]
         let broken = BROKEN.get();
-        #[cfg(not(test))]
+        #[cfg(not(feature = "simulation"))]
         let broken = None;
         broken != Some(self)
     }

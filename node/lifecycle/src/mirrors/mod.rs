@@ -20,7 +20,7 @@
 //! | `saved` | that state in a backup, as a restore reads it |
 
 mod bucket;
-pub(crate) mod bucket_rules;
+pub mod bucket_rules;
 mod comparison;
 mod conflicts;
 mod event_effect;
@@ -64,11 +64,12 @@ use crate::context::LifecycleContext;
 
 pub use self::bucket::{BucketStatus, check_bucket_places, find_dependents};
 pub(crate) use self::conflicts::{is_checking_age, older_data_reason};
-pub use self::rows::ConflictKind;
-pub(crate) use self::rows::{KnownObject, is_object_row, known_object, outdated_row};
-pub(crate) use self::saved::{SavedMirror, SavedObject};
-pub use self::settings::{MirrorMode, MirrorSettings, MirroredFiles, bucket_directories, find_overlap};
-pub(crate) use self::settings::{find_overlap_at, mirrors_in_buckets};
+pub use self::rows::{ConflictKind, KnownObject, is_object_row, known_object, outdated_row};
+pub use self::saved::{SavedMirror, SavedObject};
+pub(crate) use self::settings::find_overlap_at;
+pub use self::settings::{
+    MirrorMode, MirrorSettings, MirroredFiles, bucket_directories, find_overlap, mirrors_in_buckets,
+};
 pub use self::status::{ConflictingObject, HeldDeletes, MirrorRequest, MirrorStatus, MissingObject};
 
 /// Mirrors of this node. All shards share them.
@@ -76,7 +77,12 @@ pub use self::status::{ConflictingObject, HeldDeletes, MirrorRequest, MirrorStat
 pub struct Mirrors(Arc<Supervisor<MirrorKind>>);
 
 impl Mirrors {
-    pub(crate) fn health(&self, key: JobKey) -> Result<JobHealth, Error> {
+    /// Returns the health of a mirror.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::NotFound`], or if the tree cannot be read.
+    pub fn health(&self, key: JobKey) -> Result<JobHealth, Error> {
         self.0.health(key)
     }
 
@@ -179,7 +185,7 @@ impl Mirrors {
     }
 
     /// Lets the mirrors of an association compare all files, because recovered ones have no events.
-    pub(crate) fn note_recovered(&self, association: AssociationId) {
+    pub fn note_recovered(&self, association: AssociationId) {
         note_unannounced(&self.0, JobKey::whole(association));
     }
 }

@@ -38,9 +38,10 @@ impl RoundGate {
 
     /// Ends a wait whose round is written, and returns true then.
     pub(super) fn end_wait(&mut self, context: &LifecycleContext, files: &MirroredFiles) -> bool {
+        let rounds = context.rounds.get();
         let ended = self
             .wait
-            .take_if(|(since, _)| context.rounds.flush_for(files, *since));
+            .take_if(|(since, _)| rounds.is_none_or(|rounds| rounds.flush_for(files, *since)));
         if let Some((_, last_event)) = ended {
             self.cleared_until = last_event;
         }
@@ -60,7 +61,9 @@ impl RoundGate {
             let registry = context.registrar.current();
             let present = registry.shared_state(files.association).map(Arc::downgrade);
             let known = std::mem::replace(&mut self.accounts, present.unwrap_or_default());
-            let is_saved = known.ptr_eq(&self.accounts) || context.rounds.has_accounts(files, &self.accounts);
+            let rounds = context.rounds.get();
+            let is_saved = known.ptr_eq(&self.accounts)
+                || rounds.is_none_or(|rounds| rounds.has_accounts(files, &self.accounts));
             if moves_directory || !is_saved {
                 self.wait = Some((clock::monotonic(), last_event));
                 self.end_wait(context, files);

@@ -58,7 +58,7 @@ pub(super) fn object_row(key: JobKey, path: &str) -> Vec<u8> {
 }
 
 /// Returns true for the key of the row of an object.
-pub(crate) fn is_object_row(key: &[u8]) -> bool {
+pub fn is_object_row(key: &[u8]) -> bool {
     Consumer::Mirror.owns(key) && key.get(PREFIX_BYTES) == Some(&OBJECT)
 }
 
@@ -75,11 +75,7 @@ pub(super) fn conflict_row(key: JobKey, path: &str) -> Vec<u8> {
 /// Returns the row that tells a bucket mirror that an object is an earlier version of a lost file.
 ///
 /// `path` is that in the association's tree.
-pub(crate) fn outdated_row(
-    files: &MirroredFiles,
-    path: &str,
-    object: &ObjectInfo,
-) -> Option<(Vec<u8>, Vec<u8>)> {
+pub fn outdated_row(files: &MirroredFiles, path: &str, object: &ObjectInfo) -> Option<(Vec<u8>, Vec<u8>)> {
     let key = JobKey {
         association: files.association,
         id: files.mirror,
@@ -308,7 +304,7 @@ pub(super) fn read_objects(
 
 /// Knowledge of a mirror about the object of a path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum KnownObject {
+pub enum KnownObject {
     /// The mirror knows no object there, or another one.
     Unknown,
     /// The object is the mirror's own, or that of another owner.
@@ -322,7 +318,7 @@ pub(crate) enum KnownObject {
 /// # Errors
 ///
 /// If the tree cannot be read.
-pub(crate) fn known_object(
+pub fn known_object(
     view: &dyn View,
     files: &MirroredFiles,
     path: &str,

@@ -20,7 +20,7 @@ use crate::object_key::object_key;
 const PAGE_COUNT: usize = 1000;
 
 /// Mirror as a round has it.
-pub(crate) struct SavedMirror {
+pub struct SavedMirror {
     /// Its files by the settings with which the objects were written.
     pub files: MirroredFiles,
     key: JobKey,
@@ -29,7 +29,7 @@ pub(crate) struct SavedMirror {
 }
 
 /// Object that a mirror had written or adopted, and that was in no conflict.
-pub(crate) struct SavedObject {
+pub struct SavedObject {
     /// Path of its file in the association's tree.
     pub path: String,
     /// Its location, with its entity tag.
@@ -39,13 +39,18 @@ pub(crate) struct SavedObject {
 
 impl SavedObject {
     /// Returns the version and the size of the file that it contains.
-    pub(crate) fn content(&self) -> (u64, u64) {
+    pub fn content(&self) -> (u64, u64) {
         (self.row.version, self.row.size)
     }
 }
 
 impl SavedMirror {
-    pub(crate) fn read(view: &dyn View, mirror: &Resource) -> Result<Self, Error> {
+    /// Reads the state of a mirror from the rows of a round.
+    ///
+    /// # Errors
+    ///
+    /// If its progress or its settings cannot be read.
+    pub fn read(view: &dyn View, mirror: &Resource) -> Result<Self, Error> {
         let key = JobKey::of(mirror);
         let saved = read_progress(view, key)?.unwrap_or_default();
         let mut files = match &saved.settings {
@@ -64,12 +69,12 @@ impl SavedMirror {
     }
 
     /// Returns the beginning of the keys of its held objects.
-    pub(crate) fn held_prefix(&self) -> String {
+    pub fn held_prefix(&self) -> String {
         held_prefix(&self.files)
     }
 
     /// Returns the location by which a file refers to one of its objects.
-    pub(crate) fn reference(&self, object: RemoteContent) -> RemoteContent {
+    pub fn reference(&self, object: RemoteContent) -> RemoteContent {
         RemoteContent {
             etag: object.etag.filter(|_| self.files.is_bucket),
             ..object
@@ -77,7 +82,7 @@ impl SavedMirror {
     }
 
     /// Returns the object of a path in the association's tree.
-    pub(crate) fn object(&self, view: &dyn View, path: &str) -> Result<Option<SavedObject>, Error> {
+    pub fn object(&self, view: &dyn View, path: &str) -> Result<Option<SavedObject>, Error> {
         let Some(below) = self.files.below(path) else {
             return Ok(None);
         };
@@ -101,7 +106,7 @@ impl SavedMirror {
     }
 
     /// Returns the objects after a position, and moves that behind them; `None` at the end.
-    pub(crate) fn next_objects(
+    pub fn next_objects(
         &self,
         view: &dyn View,
         after: &mut String,
@@ -122,7 +127,7 @@ impl SavedMirror {
     }
 
     /// Lets the restored mirror know an object, which it may then replace or delete.
-    pub(crate) fn keep(&mut self, object: &SavedObject, batch: &mut KvBatch) {
+    pub fn keep(&mut self, object: &SavedObject, batch: &mut KvBatch) {
         self.progress.objects += 1;
         self.progress.bytes = self.progress.bytes.saturating_add(object.row.size);
         batch.put(
@@ -132,14 +137,14 @@ impl SavedMirror {
     }
 
     /// Lets it know a held object that is newer than the round.
-    pub(crate) fn keep_held(&self, key: &str, batch: &mut KvBatch) {
+    pub fn keep_held(&self, key: &str, batch: &mut KvBatch) {
         batch.put(row_key(self.key, HELD, key), Vec::new());
     }
 
     /// Adds its other rows.
     ///
     /// It continues after an event, and takes no object of a lost file for its own work.
-    pub(crate) fn finish(
+    pub fn finish(
         mut self,
         view: &dyn View,
         cursor: u64,

@@ -171,7 +171,7 @@ impl MirroredFiles {
     ///
     /// `path` is that in the association's tree.
     #[must_use]
-    pub(crate) fn key_of(&self, path: &str) -> Option<Result<String, KeyError>> {
+    pub fn key_of(&self, path: &str) -> Option<Result<String, KeyError>> {
         let below = self.below(path).filter(|_| self.shows_file(path, false))?;
         Some(object_key(&self.prefix, below))
     }
@@ -258,7 +258,7 @@ pub fn bucket_directories(
 /// Returns the running mirrors of an association whose files a restore finds in a bucket.
 ///
 /// The receiver of a copy may remove its objects.
-pub(crate) fn mirrors_in_buckets(
+pub fn mirrors_in_buckets(
     registry: &Registry,
     association: AssociationId,
 ) -> impl Iterator<Item = &Resource> {

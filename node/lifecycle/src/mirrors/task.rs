@@ -25,8 +25,8 @@ use super::mirror::{Finished, Mirror};
 use super::one_way::{Listed, OneWayState};
 use super::phase::Input;
 use super::status::MirrorRequest;
-use crate::backups::ROUND_POLL;
 use crate::holders::{awaits_search, search_key};
+use crate::saved_rounds::ROUND_POLL;
 
 /// Interval of periodic work, such as the check if all files have to be compared again.
 const TICK: Duration = Duration::from_secs(5);

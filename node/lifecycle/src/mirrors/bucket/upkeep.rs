@@ -242,7 +242,8 @@ impl BucketState {
                 || (bucket.is_needed(&object)? && BucketRule::KeepHeld.applies());
             let since = self.upkeep.unneeded.remove(key).unwrap_or_else(clock::monotonic);
             if may_delete && !is_kept {
-                if mirror.context.rounds.flush(mirror.key.association, since) {
+                let rounds = mirror.context.rounds.get();
+                if rounds.is_none_or(|rounds| rounds.flush(mirror.key.association, since)) {
                     self.delete_held(mirror, bucket, key.clone(), may_wait && until_ms.is_none());
                 } else if self.upkeep.unneeded.len() < UNNEEDED_MAX_COUNT {
                     self.upkeep.unneeded.insert(key.clone(), since);
