@@ -6,6 +6,8 @@ use futures::channel::oneshot;
 
 use super::Committer;
 use super::consumer_rows::ConsumerRow;
+use super::events::EventState;
+use super::transaction::Transaction;
 use crate::history::chunk::{Chunk, Span};
 use crate::history::stream::StreamId;
 use crate::{EventStream, StoreError};
@@ -43,9 +45,10 @@ impl Committer {
         records: &[u8],
         rows: &[ConsumerRow],
     ) -> Result<oneshot::Receiver<()>, StoreError> {
-        let mut rows = rows.to_vec();
-        let end = self.add_activity_rows(association, records, &mut rows)?;
-        let applied = self.append_consumer_rows(&rows)?;
+        let mut transaction = self.begin();
+        transaction.put(rows.iter().cloned());
+        let end = put_activities(&mut transaction, &self.event_state.borrow(), association, records)?;
+        let applied = self.append_consumer_rows(transaction.into_rows())?;
         self.note_activities(association, end);
         Ok(applied)
     }
@@ -57,45 +60,40 @@ impl Committer {
             .last_activities
             .insert(association, end);
     }
+}
 
-    /// Numbers activities, and adds their rows.
-    pub(super) fn add_activity_rows(
-        &self,
-        association: AssociationId,
-        records: &[u8],
-        rows: &mut Vec<ConsumerRow>,
-    ) -> Result<ActivityEnd, StoreError> {
-        let stream = StreamId(association, EventStream::Activities);
-        let known = self
-            .event_state
-            .borrow()
-            .last_activities
-            .get(&association)
-            .copied();
-        let (last, peak_ms) = match known {
-            Some(known) => known,
-            None => {
-                let view = self.rows.snapshot();
-                (stream.last(view.as_ref())?, Span::peak_of(view.as_ref(), stream)?)
-            }
-        };
-        let mut chunk = Chunk::new(last + 1, peak_ms);
-        let mut records = split_records(records).peekable();
-        while let Some(bytes) = records.next() {
-            let invalid = || StoreError::Bug("cannot store an activity: its record is invalid".to_owned());
-            chunk.push(Record::decode(bytes).ok_or_else(invalid)?.time_ms, |out| {
-                out.extend_from_slice(bytes)
-            });
-            if chunk.is_full() || records.peek().is_none() {
-                let (key, value) = chunk.tail_row(stream);
-                rows.push((key, Some(value)));
-                chunk = Chunk::new(chunk.span.last + 1, chunk.span.peak_ms);
-            }
+/// Numbers activities, and puts their rows.
+pub(super) fn put_activities(
+    transaction: &mut Transaction<'_>,
+    events: &EventState,
+    association: AssociationId,
+    records: &[u8],
+) -> Result<ActivityEnd, StoreError> {
+    let stream = StreamId(association, EventStream::Activities);
+    let (last, peak_ms) = match events.last_activities.get(&association) {
+        Some(known) => *known,
+        // An association with queued activities is always known.
+        None => (
+            stream.last(transaction.stored())?,
+            Span::peak_of(transaction.stored(), stream)?,
+        ),
+    };
+    let mut chunk = Chunk::new(last + 1, peak_ms);
+    let mut records = split_records(records).peekable();
+    while let Some(bytes) = records.next() {
+        let invalid = || StoreError::Bug("cannot store an activity: its record is invalid".to_owned());
+        chunk.push(Record::decode(bytes).ok_or_else(invalid)?.time_ms, |out| {
+            out.extend_from_slice(bytes)
+        });
+        if chunk.is_full() || records.peek().is_none() {
+            let (key, value) = chunk.tail_row(stream);
+            transaction.put([(key, Some(value))]);
+            chunk = Chunk::new(chunk.span.last + 1, chunk.span.peak_ms);
         }
-        // Each write of this row causes a round of the backup.
-        if chunk.span.last != last {
-            rows.push((stream.last_key(), Some(chunk.span.last.to_le_bytes().to_vec())));
-        }
-        Ok((chunk.span.last, chunk.span.peak_ms))
     }
+    // Each write of this row causes a round of the backup.
+    if chunk.span.last != last {
+        transaction.put([(stream.last_key(), Some(chunk.span.last.to_le_bytes().to_vec()))]);
+    }
+    Ok((chunk.span.last, chunk.span.peak_ms))
 }

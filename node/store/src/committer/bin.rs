@@ -20,7 +20,7 @@ use crate::usage::{QuotaExceeded, QuotaLimit, QuotaOwner, Usage, UsageKey, Usage
 use crate::{Store, StoreError};
 
 /// Entries that one change removes: less than a millisecond of work.
-pub(super) const PURGED_MAX_COUNT: usize = 250;
+const PURGED_MAX_COUNT: usize = 250;
 
 /// Entry of a bin with its size.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -440,6 +440,53 @@ impl Committer {
         Ok(source)
     }
 
+    /// Refuses a spare entry that leaves no room for the next upload under a temporary name.
+    ///
+    /// A rename needs no room itself, but that upload would push other entries out of the bin.
+    pub(super) fn check_room_after_rename(
+        &self,
+        association: AssociationId,
+        source: &ChangeSource,
+        spare: &Usage,
+    ) -> Result<(), StoreError> {
+        match self.check_copy_quota(association, source, spare, None) {
+            Err(StoreError::Quota(exceeded)) if needed_by(&exceeded).is_none() => Ok(()),
+            checked => checked,
+        }
+    }
+
+    /// Appends the removal of recent surplus versions, if they make enough room. Returns false otherwise.
+    pub(super) fn drop_surplus(
+        &self,
+        association: AssociationId,
+        exceeded: &QuotaExceeded,
+    ) -> Result<bool, StoreError> {
+        let transaction = self.begin();
+        let view = transaction.stored();
+        let (Some(mut needed), Some(bin)) = (needed_by(exceeded), Bin::find(view, association)?) else {
+            return Ok(false);
+        };
+        let mut ids = Vec::new();
+        // The candidates are stored entries, because the usage is read from stored rows too.
+        for entry in bin.newest(view, None, PURGED_MAX_COUNT)?.into_iter().rev() {
+            // A queued change may have removed the entry.
+            if entry.deletion.spare == Some(Spare::Surplus) && bin.entry(&transaction, &entry.id)?.is_some() {
+                needed = needed.minus(&UsageTable::default().entry_usage(association, &entry.row, view)?);
+                ids.push(entry.id);
+                if needed == Usage::default() {
+                    let purge = Command::PurgeBin {
+                        ids,
+                        are_oldest: false,
+                    };
+                    let pins = &mut ChangePins::default();
+                    let submitted = self.submit(association, &Protocol::Api.into(), &purge, &[], pins);
+                    return submitted.map(|_| true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
     /// Ends the resumable uploads to directories in bins.
     ///
     /// For a directory that is removed for good, the purge does that.
@@ -477,7 +524,7 @@ impl Committer {
 }
 
 /// Returns the usage that a purge of the bin must release; `None` for an account, which has no bin.
-pub(super) fn needed_by(exceeded: &QuotaExceeded) -> Option<Usage> {
+fn needed_by(exceeded: &QuotaExceeded) -> Option<Usage> {
     let (bytes, entries) = match exceeded.limit {
         QuotaLimit::Bytes(_) => (exceeded.excess, 0),
         QuotaLimit::Files(_) => (0, exceeded.excess),

@@ -5,16 +5,16 @@ use std::rc::Rc;
 use filegrid_base::clock;
 use filegrid_base::trusted_clock;
 use filegrid_tree::{
-    AssociationId, BlobId, Change, Command, Id, IdGenerator, LeavingFile, Origin, Protocol, Spare, Stamp,
-    TreeError, TreePath, View, lookup, resolve_with_claims,
+    AssociationId, BlobId, Change, Command, IdGenerator, Origin, Protocol, Stamp, TreeError, TreePath, View,
+    lookup,
 };
 use futures::channel::oneshot;
 
-use super::claims::ChangeClaims;
 use super::consumer_rows::{ConsumerRow, encode_row};
 use super::copy::CopyPin;
 use super::queue::Queued;
 use super::recovery::latest_version;
+use super::transaction::Transaction;
 use super::{ChangeId, ChangeSource, Committer, InlineBlob, StagedBlob, Submission};
 use crate::limits::INLINE_MAX_BYTES;
 use crate::log::{NewRecord, RecordKind, RecordLocation, WritePriority};
@@ -34,8 +34,6 @@ pub(super) struct ChangePins {
     pub _copy: Option<Rc<CopyPin>>,
     /// Ends of the upload resource whose file the change publishes, and of its parts.
     pub published: Vec<ResumableChange>,
-    /// Rows of consumers that belong to the change: anchors, the use of a link or key, the state of a job.
-    pub link_rows: Vec<ConsumerRow>,
 }
 
 /// A change that is ready to be appended.
@@ -185,86 +183,16 @@ impl Committer {
         drop(inline_blobs);
         let change = applied.await.map_err(|_| StoreError::Fenced)??;
         if let Some(job) = &source.job {
-            Box::pin(self.complete_job(association, job)).await?;
+            if !job.activities.is_empty() {
+                self.announce_activities(association);
+            }
+            // The job may now remove or deliver a file elsewhere, so even a relaxed log must not lose the change.
+            Box::pin(self.log.sync()).await?;
         }
         if is_foreground(&command) && !matches!(command, Command::Recover { .. }) {
             self.wait_for_copies().await;
         }
         Ok(change)
-    }
-
-    /// Resolves a command, and appends its change. Takes `pins` only if that succeeds.
-    pub(super) fn submit(
-        &self,
-        association: AssociationId,
-        source: &ChangeSource,
-        command: &Command,
-        inline_blobs: &[InlineBlob],
-        pins: &mut ChangePins,
-    ) -> Result<ReplyReceiver, StoreError> {
-        let priority = priority_of(command);
-        self.check_writable(priority)?;
-        self.check_shipping_limit(command)?;
-        self.check_key(source.key.as_deref())?;
-        if let Some(job) = &source.job {
-            self.check_job(job)?;
-        }
-        let mut claims = ChangeClaims::default();
-        let resolved = self.resolve_within_room(association, source, command, &pins.published, &mut claims);
-        pins.link_rows.clear();
-        if let Some(link) = &source.link {
-            // An upload by a link replaces nothing, so each operation creates an entry.
-            let entries = resolved.as_ref().map_or(0, |resolved| resolved.change.ops.len());
-            let row = self.use_up(association, link, command, entries as u64)?;
-            pins.link_rows.push(row);
-        }
-        let mut resolved = resolved?;
-        // A directory that is emptied becomes an entry of the bin. Even then, a delete must not need a quota.
-        if priority != WritePriority::Delete
-            && let Err(refusal) = self.check_quota(source, &resolved, &pins.published)
-        {
-            let source = self.without_replaced(association, source, refusal)?;
-            claims.lacks_room = true;
-            resolved = self.resolve(association, &source, command, &claims)?;
-            self.check_quota(&source, &resolved, &pins.published)?;
-        }
-        pins.link_rows.extend(claims.rows.into_inner());
-        let restricted = self.keep_restrictions(source, command, &resolved.change)?;
-        pins.link_rows.extend(restricted);
-        let (change, version) = (&resolved.change, self.version.get());
-        let followed = self
-            .anchors
-            .borrow()
-            .follow(change, version, &mut pins.link_rows)?;
-        match command {
-            // Only these commands get blobs from a client.
-            Command::Publish { .. } | Command::KeepUnconfirmed { .. } => {
-                self.offloaded.check_change(&resolved.change)?
-            }
-            Command::Offload { .. } => self.offloaded.add(&resolved.change, self.sequence.get() + 1),
-            _ => {}
-        }
-        if let Some(used) = &source.key {
-            let upload = match pins.published.first() {
-                Some(ResumableChange::Published(key, note)) => {
-                    key.last_chunk().map(|id| (Id(*id), note.length))
-                }
-                _ => None,
-            };
-            let change = self.change_id(self.sequence.get() + 1);
-            pins.link_rows.extend(self.key_rows(used, Some(change), upload)?);
-        }
-        let activities = match &source.job {
-            Some(job) => self.add_job_rows(&resolved.change, job, &mut pins.link_rows)?,
-            None => None,
-        };
-        let applied = self.append(resolved, inline_blobs, pins, priority)?;
-        if let Some(end) = activities {
-            self.note_activities(association, end);
-        }
-        self.anchors.borrow_mut().note(followed);
-        self.forget_lost(association, command);
-        Ok(applied)
     }
 
     /// Runs an attempt to append, and retries while the log waits for a segment.
@@ -283,70 +211,16 @@ impl Committer {
         }
     }
 
-    /// Resolves a command, with spare entries of the bin only if they cause no refusal.
-    fn resolve_within_room(
-        &self,
-        association: AssociationId,
-        source: &ChangeSource,
-        command: &Command,
-        published: &[ResumableChange],
-        claims: &mut ChangeClaims,
-    ) -> Result<ResolvedChange, StoreError> {
-        loop {
-            let resolved = self.resolve(association, source, command, claims);
-            let Some(spare) = claims.spare.take().filter(|_| !claims.lacks_room) else {
-                return resolved;
-            };
-            let check = |resolved| {
-                if matches!(command, Command::Move { .. } | Command::MoveOver { .. }) {
-                    self.check_room_after_rename(association, source, claims)?;
-                }
-                self.check_quota(source, &resolved, published).map(|()| resolved)
-            };
-            match resolved.and_then(check) {
-                Err(StoreError::Quota(exceeded))
-                    if spare == Spare::Superseded && self.drop_surplus(association, &exceeded)? => {}
-                Err(StoreError::Quota(_) | StoreError::Tree(TreeError::TooLarge)) => claims.lacks_room = true,
-                checked => return checked,
-            }
-        }
-    }
-
-    fn resolve(
-        &self,
-        association: AssociationId,
-        source: &ChangeSource,
-        command: &Command,
-        claims: &ChangeClaims,
-    ) -> Result<ResolvedChange, StoreError> {
-        self.check_retention(association, source, command)?;
-        if let Some(guard) = self.event_signal.bucket_guard.get() {
-            guard.check_command(association, source, command)?;
-        }
-        self.resolve_with(source, association, |view, stamp, ids| {
-            for condition in &source.conditions {
-                condition.check(view, association)?;
-            }
-            let claim = |file: LeavingFile<'_>| self.claim(view, association, file, claims);
-            let mut change = resolve_with_claims(view, association, stamp, ids, command, Some(&claim))?;
-            if let Some(digests) = &source.digests {
-                change.set_digests(digests);
-            }
-            self.remove_lost(view, command, &mut change)?;
-            Ok(change)
-        })
-    }
-
     /// Calls `resolve` with the tree after all queued changes, and with the stamp of the next one.
     pub(super) fn resolve_with(
         &self,
+        transaction: &Transaction<'_>,
         source: &ChangeSource,
         association: AssociationId,
         resolve: impl FnOnce(&dyn View, Stamp<'_>, &mut IdGenerator) -> Result<Change, TreeError>,
     ) -> Result<ResolvedChange, StoreError> {
         self.check_open(association)?;
         let version = next_version(self.version.get());
-        let view = self.rows.snapshot();
         let stamp = Stamp {
             now_ms: trusted_clock::stamp_ms(),
             version,
@@ -355,26 +229,25 @@ impl Committer {
             first_event: self.next_event(association),
             bin: source.bin,
         };
-        let overlay = self.overlay.borrow();
-        let tree = overlay.over(view.as_ref());
-        let files = FileSizes::of_command(&tree);
+        let files = FileSizes::of_command(transaction);
         let table = self.usage.borrow();
         let bounded = BoundedTree {
             tree: &files,
             table: &table,
-            rows: view.as_ref(),
+            rows: transaction.stored(),
             association,
         };
         let change = resolve(&bounded, stamp, &mut self.ids.borrow_mut())?;
-        let usage = table.after(&change, &files, view.as_ref())?;
+        let usage = table.after(&change, &files, transaction.stored())?;
         self.version.set(version.max(latest_version(&change)));
         Ok(ResolvedChange { change, usage })
     }
 
-    /// Appends a resolved change and its inline blobs to the current batch, and queues it.
+    /// Appends a resolved change, its rows of consumers and its inline blobs to the current batch, and queues it.
     pub(super) fn append(
         &self,
         resolved: ResolvedChange,
+        rows: Vec<ConsumerRow>,
         inline_blobs: &[InlineBlob],
         pins: &mut ChangePins,
         priority: WritePriority,
@@ -392,7 +265,7 @@ impl Committer {
             note.name_file(&change);
         }
         let published: Vec<_> = pins.published.iter().map(ResumableChange::encode).collect();
-        let link_rows: Vec<_> = pins.link_rows.iter().map(encode_row).collect();
+        let row_payloads: Vec<_> = rows.iter().map(encode_row).collect();
         let mut records: Vec<_> = inline_blobs.iter().map(InlineBlob::record).collect();
         records.push(NewRecord {
             sequence,
@@ -404,7 +277,7 @@ impl Committer {
                 .map(|end| NewRecord::new(RecordKind::Resumable, end)),
         );
         records.extend(
-            link_rows
+            row_payloads
                 .iter()
                 .map(|row| NewRecord::new(RecordKind::Consumer, row)),
         );
@@ -415,19 +288,19 @@ impl Committer {
         places.extend(inline_blobs.iter().map(|blob| blob.id).zip(appended.places));
         self.sequence.set(sequence);
         self.note_events(&change);
-        self.overlay.borrow_mut().push(sequence, &change);
         self.usage.borrow_mut().push(sequence, &usage);
         let (reply, applied) = oneshot::channel();
         let queued = Queued::Change {
             change,
             usage,
+            rows,
             places,
             pins: std::mem::take(pins),
             sequence,
             payload,
             reply,
         };
-        self.queue.borrow_mut().push_back((appended.batch, queued));
+        self.queue.push(appended.batch, queued);
         Ok(applied)
     }
 
@@ -449,7 +322,7 @@ impl Committer {
     /// Refuses commands of clients, archives and mirrors while they cannot get their copies.
     ///
     /// Background jobs continue.
-    fn check_shipping_limit(&self, command: &Command) -> Result<(), StoreError> {
+    pub(super) fn check_shipping_limit(&self, command: &Command) -> Result<(), StoreError> {
         match command {
             // A start needs it, and other replicas catch up only afterwards.
             Command::Recover { .. } if !self.shipping.is_full() => Ok(()),
@@ -514,7 +387,7 @@ fn is_foreground(command: &Command) -> bool {
 }
 
 /// Returns the priority of a command. Only commands that free space may use the reserve.
-fn priority_of(command: &Command) -> WritePriority {
+pub(super) fn priority_of(command: &Command) -> WritePriority {
     match command {
         Command::Publish { .. }
         | Command::KeepUnconfirmed { .. }

@@ -134,9 +134,7 @@ impl Committer {
         // copy.
         self.note_copies(&places);
         let (done, written) = oneshot::channel();
-        self.queue
-            .borrow_mut()
-            .push_back((appended.batch, Queued::Copies { done }));
+        self.queue.push(appended.batch, Queued::Copies { done });
         written.await.map_err(|_| StoreError::Fenced)?;
         // With relaxed durability a power cut could lose the copies of files that are long durable.
         self.log.sync().await?;

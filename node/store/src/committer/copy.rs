@@ -133,14 +133,15 @@ impl Committer {
                 self.check_backlog()?;
                 // The step may have to be repeated.
                 let mut next = staged.clone();
-                let resolved = self.resolve_with(source, association, |view, stamp, ids| {
-                    copy_step(view, association, stamp, ids, &mut next, COPY_STEP_ENTRIES)
-                })?;
+                let resolved =
+                    self.resolve_with(&self.begin(), source, association, |view, stamp, ids| {
+                        copy_step(view, association, stamp, ids, &mut next, COPY_STEP_ENTRIES)
+                    })?;
                 let mut pins = ChangePins {
                     _copy: Some(Rc::clone(pin)),
                     ..ChangePins::default()
                 };
-                let applied = self.append(resolved, &[], &mut pins, WritePriority::Upload)?;
+                let applied = self.append(resolved, Vec::new(), &[], &mut pins, WritePriority::Upload)?;
                 Ok((next, applied))
             };
             let (next, applied) = self.when_ready(step).await?;

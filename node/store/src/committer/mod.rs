@@ -5,12 +5,9 @@
 //! are durable and applied to the tree.
 
 mod activities;
-mod anchors;
 mod apply;
 mod bin;
-mod bucket_guard;
 mod change_tail;
-mod claims;
 mod commit;
 mod compact;
 mod consumer_rows;
@@ -18,12 +15,7 @@ mod copy;
 mod event_expiry;
 mod events;
 mod gc;
-mod idempotency;
-mod job_record;
-mod links;
-mod lost_entries;
 mod moved_rows;
-mod offload;
 mod placeholders;
 mod purge;
 mod queue;
@@ -31,14 +23,14 @@ mod quota;
 mod recovery;
 mod references;
 mod residence;
-mod restricted;
 mod resumable;
-mod shares;
+mod rules;
 mod space;
+mod transaction;
 mod upload_resource;
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -46,20 +38,20 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use filegrid_tree::{
-    AssociationId, BinPolicy, BlobId, Condition, FileDigests, IdGenerator, Origin, Overlay, Protocol,
+    AssociationId, BinPolicy, BlobId, Condition, DirId, FileDigests, IdGenerator, Origin, Protocol,
     PurgeCursor,
 };
 use foldhash::{HashMap, HashSet};
 
-use self::anchors::AnchorIndex;
 use self::apply::Live;
 use self::change_tail::ShippingState;
 use self::copy::OpenCopies;
 use self::events::EventState;
-use self::lost_entries::LostEntries;
-use self::offload::OffloadedBlobs;
-use self::queue::Queued;
+use self::queue::Queue;
 use self::residence::Residences;
+use self::rules::anchors::AnchorIndex;
+use self::rules::lost_entries::LostEntries;
+use self::rules::offload::OffloadedBlobs;
 use self::space::SpaceState;
 use super::event_log::EventSignal;
 use super::kv::KvStore;
@@ -71,27 +63,27 @@ use super::{Spawn, StoreError};
 use crate::disk::Disk;
 use crate::log::{NewRecord, RecordKind};
 
-pub use self::anchors::{Anchor, AnchorState};
 pub(crate) use self::apply::live_key;
 pub(crate) use self::apply::read_row;
 pub use self::bin::{DeletedEntry, SpareSearch};
-pub use self::bucket_guard::{BucketGuard, BucketRefusal};
 pub use self::change_tail::{BatchLimit, TailCursor, TailRead};
-pub use self::claims::Claimant;
 pub use self::event_expiry::{EventLimit, EventRetention};
 pub use self::gc::collect_garbage;
-pub use self::idempotency::{IdempotencyKey, KeyUse, StoredResult};
-pub use self::job_record::JobRecord;
-pub use self::links::{UploadLink, check_link, ended_link_row, forgotten_uses_row, uses_forgotten_at};
 pub(crate) use self::moved_rows::MovedRows;
 pub use self::placeholders::{Placeholder, PlaceholderSearch};
 pub use self::recovery::CommitterOptions;
 pub(crate) use self::recovery::{applied_position, live_segments};
 pub(crate) use self::residence::MoveTurn;
 pub use self::residence::{Residence, ResidenceState};
-pub use self::restricted::{Mover, check_restrictions};
 pub use self::resumable::{ResumableCommand, ResumableOp};
-pub use self::shares::{ShareLimits, ShareUsage, forgotten_share_row, share_usage};
+pub use self::rules::anchors::{Anchor, AnchorState};
+pub use self::rules::bucket_guard::{BucketGuard, BucketRefusal};
+pub use self::rules::claims::Claimant;
+pub use self::rules::idempotency::{IdempotencyKey, KeyUse, StoredResult};
+pub use self::rules::job_record::JobRecord;
+pub use self::rules::links::{UploadLink, check_link, ended_link_row, forgotten_uses_row, uses_forgotten_at};
+pub use self::rules::restricted::{Mover, check_restrictions};
+pub use self::rules::shares::{ShareLimits, ShareUsage, forgotten_share_row, share_usage};
 pub use self::upload_resource::{UploadCommand, UploadOp, UploadReply};
 
 /// A small blob that is written in the same batch as the change that refers to it.
@@ -219,10 +211,7 @@ pub struct Committer {
     pins: Pins,
     all_pins: AllPins,
     ids: RefCell<IdGenerator>,
-    /// Rows of the queued changes.
-    overlay: RefCell<Overlay>,
-    /// Entries whose batches are not applied yet, oldest first, each with the number of its batch.
-    queue: RefCell<VecDeque<(u64, Queued)>>,
+    queue: Queue,
     live: RefCell<Live>,
     /// Usage of directories after all queued changes.
     usage: RefCell<UsageTable>,
@@ -329,6 +318,12 @@ impl Committer {
         self.log.write_age()
     }
 
+    /// Notes an entry that only the metadata cluster has, at the path where it was lost.
+    pub fn note_lost(&self, association: AssociationId, path: &str, directory: DirId, name: &str) {
+        let entry = (directory, name.to_owned());
+        self.lost.borrow_mut().add(association, path, entry);
+    }
+
     /// Retries to make segments after a failure.
     pub(crate) fn retry_segments(&self) {
         self.log.retry();
@@ -362,7 +357,7 @@ impl Committer {
     fn fence(&self, error: &StoreError) {
         self.fenced.set(true);
         self.log.wake();
-        self.queue.borrow_mut().clear();
+        self.queue.clear();
         self.shipping.notify();
         tracing::error!(
             log = self.number,

@@ -126,8 +126,7 @@ impl Committer {
             .collect();
         let (done, applied) = oneshot::channel();
         self.queue
-            .borrow_mut()
-            .push_back((appended.batch, Queued::MovedRow { moved, places, done }));
+            .push(appended.batch, Queued::MovedRow { moved, places, done });
         Ok(applied)
     }
 }

@@ -7,7 +7,7 @@ use filegrid_tree::{AssociationId, Change, DirId, Fields, Op, Protocol};
 
 use super::Committer;
 use super::commit::{ChangePins, ReplyReceiver, ResolvedChange};
-use super::restricted::obsolete_rows;
+use super::rules::restricted::obsolete_rows;
 use crate::StoreError;
 use crate::limits::PURGE_STEP_ENTRIES;
 use crate::log::WritePriority;
@@ -45,38 +45,39 @@ impl Committer {
         let is_due = |directory: DirId, association: AssociationId| {
             self.owns(association) && !self.open_copies.contains(directory)
         };
-        let view = self.rows.snapshot();
+        let mut transaction = self.begin();
         // The cursor must not pass a step that the log refuses.
         let mut cursor = self.purge_cursor.borrow().clone();
-        let resolved = {
-            let overlay = self.overlay.borrow();
-            let tree = overlay.over(view.as_ref());
-            let step = cursor.step(&tree, PURGE_STEP_ENTRIES, &is_due)?;
-            let Some((association, ops)) = step else {
-                self.purge_cursor.take();
-                return Ok(None);
-            };
-            let change = Change {
-                association,
-                time: clock::now_ms(),
-                protocol: Protocol::Api,
-                ops,
-                fields: Fields::default(),
-            };
-            let files = FileSizes::of_resolved(&tree);
-            let usage = self.usage.borrow().after(&change, &files, view.as_ref())?;
-            ResolvedChange { change, usage }
+        let step = cursor.step(&transaction, PURGE_STEP_ENTRIES, &is_due)?;
+        let Some((association, ops)) = step else {
+            self.purge_cursor.take();
+            return Ok(None);
         };
+        let change = Change {
+            association,
+            time: clock::now_ms(),
+            protocol: Protocol::Api,
+            ops,
+            fields: Fields::default(),
+        };
+        let files = FileSizes::of_resolved(&transaction);
+        let usage = self.usage.borrow().after(&change, &files, transaction.stored())?;
         self.check_writable(WritePriority::Reclaim)?;
-        let entries = resolved.change.ops.iter().map(|op| match op {
+        let entries = change.ops.iter().map(|op| match op {
             Op::Purge { entries, .. } => entries.len().max(1),
             _ => 0,
         });
         let entries = entries.sum();
-        let mut pins = ChangePins::default();
-        pins.link_rows
-            .extend(obsolete_rows(view.as_ref(), &resolved.change)?);
-        let applied = self.append(resolved, &[], &mut pins, WritePriority::Reclaim)?;
+        transaction.put(obsolete_rows(transaction.stored(), &change)?);
+        let resolved = ResolvedChange { change, usage };
+        let pins = &mut ChangePins::default();
+        let applied = self.append(
+            resolved,
+            transaction.into_rows(),
+            &[],
+            pins,
+            WritePriority::Reclaim,
+        )?;
         self.purge_cursor.replace(cursor);
         Ok(Some((applied, entries)))
     }

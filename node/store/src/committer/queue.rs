@@ -2,11 +2,13 @@
 //!
 //! They are applied to the tree in order, and then the clients get their replies.
 
+use std::cell::RefCell;
+use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
 use filegrid_base::{clock, uring};
-use filegrid_tree::{BlobId, Change, RowKind};
+use filegrid_tree::{BlobId, Change, Overlay, RowKind};
 use foldhash::HashMap;
 use futures::channel::oneshot;
 
@@ -38,6 +40,8 @@ pub(super) enum Queued {
         change: Change,
         /// Its effect on the usage of directories.
         usage: UsageChange,
+        /// Rows that the rules have put into its transaction.
+        rows: Vec<ConsumerRow>,
         /// Locations of its inline blobs.
         places: Vec<(BlobId, RecordLocation)>,
         pins: ChangePins,
@@ -73,17 +77,62 @@ pub(super) enum Queued {
     },
 }
 
-impl Queued {
-    /// Returns the new value of a consumer's row, which is `None` if the entry removes it.
+/// The queue, with the overlays through which a [`Transaction`](super::transaction::Transaction) reads it.
+#[derive(Default)]
+pub(super) struct Queue {
+    /// Entries whose batches are not applied yet, oldest first, each with the number of its batch.
     ///
-    /// Returns `None` if the entry does not change the row.
-    pub(super) fn consumer_value(&self, key: &[u8]) -> Option<&Option<Vec<u8>>> {
-        let rows = match self {
-            Self::Change { pins, .. } => pins.link_rows.as_slice(),
-            Self::ConsumerRows { rows, .. } | Self::Resumable { rows, .. } => rows.as_slice(),
-            Self::Copies { .. } | Self::MovedRow { .. } => &[],
+    /// The field is private, so that a rule can see queued rows only through its transaction.
+    waiting: RefCell<VecDeque<(u64, Queued)>>,
+    /// Files and directories that the queued changes set or remove.
+    pub(super) entries: RefCell<Overlay>,
+    /// Last queued state of each row of a consumer.
+    pub(super) consumer_rows: RefCell<BTreeMap<Vec<u8>, QueuedRow>>,
+}
+
+/// Row of a consumer that is not applied yet.
+pub(super) struct QueuedRow {
+    batch: u64,
+    /// New value; `None` removes the row.
+    pub(super) value: Option<Vec<u8>>,
+}
+
+impl Queue {
+    /// Queues an entry that was appended to a batch.
+    pub(super) fn push(&self, batch: u64, queued: Queued) {
+        let rows: &[ConsumerRow] = match &queued {
+            Queued::Change {
+                change,
+                sequence,
+                rows,
+                ..
+            } => {
+                self.entries.borrow_mut().push(*sequence, change);
+                rows
+            }
+            Queued::ConsumerRows { rows, .. } | Queued::Resumable { rows, .. } => rows,
+            // An association takes no changes while its rows move.
+            Queued::Copies { .. } | Queued::MovedRow { .. } => &[],
         };
-        rows.iter().rev().find(|row| row.0 == key).map(|(_, value)| value)
+        for (key, value) in rows.iter().cloned() {
+            self.consumer_rows
+                .borrow_mut()
+                .insert(key, QueuedRow { batch, value });
+        }
+        self.waiting.borrow_mut().push_back((batch, queued));
+    }
+
+    /// Drops all entries with their replies.
+    pub(super) fn clear(&self) {
+        self.take_up_to(u64::MAX);
+    }
+
+    /// Removes the entries up to a batch, and returns them.
+    fn take_up_to(&self, last: u64) -> Vec<Queued> {
+        self.consumer_rows.borrow_mut().retain(|_, row| row.batch > last);
+        let mut waiting = self.waiting.borrow_mut();
+        let ready = std::iter::from_fn(|| waiting.pop_front_if(|(batch, _)| *batch <= last));
+        ready.map(|(_, queued)| queued).collect()
     }
 }
 
@@ -124,7 +173,8 @@ impl Committer {
     /// Returns the last batch of the next step.
     fn step_end(&self, last: u64) -> u64 {
         let (mut ops, mut end) = (0, 0);
-        for (batch, queued) in self.queue.borrow().iter().take_while(|(batch, _)| *batch <= last) {
+        let waiting = self.queue.waiting.borrow();
+        for (batch, queued) in waiting.iter().take_while(|(batch, _)| *batch <= last) {
             if ops >= STEP_MAX_OPS && *batch > end {
                 return end;
             }
@@ -150,13 +200,7 @@ impl Committer {
 
     /// Applies all changes up to a batch in one step that readers see as a whole, then replies.
     fn apply(&self, last: u64) -> Result<(), StoreError> {
-        let mut ready = Vec::new();
-        {
-            let mut queue = self.queue.borrow_mut();
-            while let Some((_, queued)) = queue.pop_front_if(|(batch, _)| *batch <= last) {
-                ready.push(queued);
-            }
-        }
+        let ready = self.queue.take_up_to(last);
         let position = self.log.position_after(last);
         if !ready.is_empty() {
             self.write_changes(&ready, &position)?;
@@ -200,6 +244,7 @@ impl Committer {
                 Queued::Change {
                     change,
                     usage,
+                    rows,
                     sequence,
                     pins,
                     ..
@@ -211,9 +256,7 @@ impl Committer {
                     for upload in &pins.published {
                         applier.queued_resumable(upload)?;
                     }
-                    for row in &pins.link_rows {
-                        applier.consumer_row(row);
-                    }
+                    rows.iter().for_each(|row| applier.consumer_row(row));
                 }
                 Queued::ConsumerRows { rows, .. } => rows.iter().for_each(|row| applier.consumer_row(row)),
                 Queued::Copies { .. } => {}
@@ -275,7 +318,7 @@ impl Committer {
     }
 
     fn send_replies(&self, ready: Vec<Queued>) {
-        let mut overlay = self.overlay.borrow_mut();
+        let mut overlay = self.queue.entries.borrow_mut();
         let now_ms = clock::now_ms();
         for queued in ready {
             match queued {

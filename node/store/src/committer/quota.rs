@@ -3,9 +3,10 @@
 //! The committer is the only writer of an association, and knows its usage after all queued changes. So changes that
 //! arrive at the same time cannot exceed a quota together.
 
-use filegrid_tree::{AssociationId, Bin, Row, TreePath, View, lookup};
+use filegrid_tree::{AssociationId, Bin, Row, TreePath, lookup};
 
 use super::commit::ResolvedChange;
+use super::transaction::Transaction;
 use super::{ChangeSource, Committer};
 use crate::StoreError;
 use crate::resumable::ResumableChange;
@@ -15,8 +16,7 @@ use crate::usage::{Quota, QuotaCheck, QuotaOwner, StoredAmount, Usage, UsageKey}
 struct QueuedUsage<'a> {
     committer: &'a Committer,
     association: AssociationId,
-    /// Rows of the applied changes.
-    rows: Box<dyn View + Send>,
+    transaction: Transaction<'a>,
 }
 
 impl Committer {
@@ -97,19 +97,21 @@ impl Committer {
         QueuedUsage {
             committer: self,
             association,
-            rows: self.rows.snapshot(),
+            transaction: self.begin(),
         }
     }
 }
 
 impl QueuedUsage<'_> {
     fn usage(&self, key: &UsageKey) -> Result<Usage, StoreError> {
-        self.committer.usage.borrow().usage(key, self.rows.as_ref())
+        self.committer
+            .usage
+            .borrow()
+            .usage(key, self.transaction.stored())
     }
 
     fn row(&self, path: &TreePath) -> Result<Option<Row>, StoreError> {
-        let overlay = self.committer.overlay.borrow();
-        Ok(lookup(&overlay.over(self.rows.as_ref()), self.association, path)?)
+        Ok(lookup(&self.transaction, self.association, path)?)
     }
 
     fn usage_of(&self, path: &TreePath) -> Result<Usage, StoreError> {
@@ -117,7 +119,7 @@ impl QueuedUsage<'_> {
             return Ok(Usage::default());
         };
         let table = self.committer.usage.borrow();
-        table.entry_usage(self.association, &row, self.rows.as_ref())
+        table.entry_usage(self.association, &row, self.transaction.stored())
     }
 
     /// Returns the number of missing directories at a path and above it.
@@ -182,7 +184,7 @@ impl QueuedUsage<'_> {
         owner: QuotaOwner,
         after_change: &dyn Fn(Option<&UsageKey>, Usage) -> Usage,
     ) -> Result<Usage, StoreError> {
-        let bin = Bin::find(self.rows.as_ref(), self.association)?;
+        let bin = Bin::find(self.transaction.stored(), self.association)?;
         let Some(bin) = bin.filter(|_| owner == QuotaOwner::Association) else {
             return Ok(Usage::default());
         };

@@ -1,24 +1,24 @@
 //! Recovery: brings the tree up to the end of the log.
 
 use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use filegrid_tree::{AssociationId, BlobId, Change, Id, IdGenerator, Op, Overlay, Row, View};
+use filegrid_tree::{AssociationId, BlobId, Change, Id, IdGenerator, Op, Row, View};
 use foldhash::HashMap;
 
 use super::Committer;
-use super::anchors::AnchorIndex;
 use super::apply::{AppliedState, Applier, Live, live_key, position_key};
 use super::change_tail::ShippingState;
 use super::consumer_rows::{ConsumerRow, decode_row};
 use super::events::{EventRows, EventState, read_last_events};
 use super::moved_rows::MovedRow;
-use super::offload::OffloadedBlobs;
+use super::queue::Queue;
 use super::references::index_existing;
 use super::residence::{Residence, Residences};
+use super::rules::anchors::AnchorIndex;
+use super::rules::offload::OffloadedBlobs;
 use super::space::SpaceState;
 use crate::disk::Disk;
 use crate::event_log::EventSignal;
@@ -139,8 +139,7 @@ impl Committer {
             pins,
             all_pins,
             ids: RefCell::new(ids),
-            overlay: RefCell::new(Overlay::default()),
-            queue: RefCell::new(VecDeque::new()),
+            queue: Queue::default(),
             live: RefCell::new(replay.live),
             usage: RefCell::new(UsageTable::default()),
             resumable_uploads: RefCell::new(replay.uploads),

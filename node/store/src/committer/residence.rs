@@ -290,7 +290,7 @@ impl Committer {
     /// Replaces all that the committer keeps in memory about an association, and wakes its background work.
     fn reload(&self, association: AssociationId) -> Result<(), StoreError> {
         let view = self.rows.snapshot();
-        self.overlay.borrow_mut().forget_directories();
+        self.queue.entries.borrow_mut().forget_directories();
         self.event_state.borrow_mut().forget(association);
         self.last_events
             .borrow_mut()

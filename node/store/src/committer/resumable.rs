@@ -225,9 +225,7 @@ impl Committer {
         base: Option<Option<u64>>,
         from: Option<Id>,
     ) -> Result<Vec<u8>, StoreError> {
-        let view = self.rows.snapshot();
-        let overlay = self.overlay.borrow();
-        let seen = overlay.over(view.as_ref());
+        let seen = self.begin();
         let stale = || StoreError::from(TreeError::Stale(path.to_string()));
         let name = path
             .name()
@@ -319,7 +317,7 @@ impl Committer {
             pins: std::mem::take(pins),
             done,
         };
-        self.queue.borrow_mut().push_back((appended.batch, queued));
+        self.queue.push(appended.batch, queued);
         Ok(applied)
     }
 }

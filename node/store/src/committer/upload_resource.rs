@@ -16,6 +16,7 @@ use filegrid_tree::{AssociationId, Command, FileContent, Id, NewFile, Preconditi
 use futures::channel::oneshot;
 
 use super::commit::ChangePins;
+use super::rules::{idempotency, shares};
 use super::{ChangeId, ChangeSource, Committer, InlineBlob, Submission, check_link};
 use crate::StoreError;
 use crate::kv::KvBatch;
@@ -202,15 +203,16 @@ impl Committer {
             Some(_) => size,
         };
         self.check_writable(WritePriority::Upload)?;
-        self.check_key(source.key.as_deref())?;
+        let mut transaction = self.begin();
+        idempotency::check_unused(&transaction, source.key.as_deref())?;
         self.check_upload(association, key, length)?;
         let mut changes = self.end_others(upload, length.is_none(), bytes)?;
         changes.push(ResumableChange::Stored(Box::new(upload.clone())));
         self.check_upload_quota(association, source, &changes)?;
-        let rows = match &source.key {
-            Some(used) => self.key_rows(used, None, Some((upload.id, size)))?,
-            None => Vec::new(),
-        };
+        if let Some(used) = &source.key {
+            idempotency::use_up(&mut transaction, used, None, Some((upload.id, size)))?;
+        }
+        let rows = transaction.into_rows();
         self.append_resumable(changes, rows, inline_blobs, pins, WritePriority::Upload)
     }
 
@@ -246,10 +248,10 @@ impl Committer {
         let Some(link) = &upload.info.link else {
             return Ok(Vec::new());
         };
-        if let Some(limits) = &link.share {
-            return self.make_share_room(association, link, limits, &key, bytes);
-        }
         let uploads = self.resumable_uploads.borrow();
+        if let Some(limits) = &link.share {
+            return shares::make_share_room(&self.begin(), &uploads, association, link, limits, &key, bytes);
+        }
         let (mut parts, mut ended) = (Vec::new(), Vec::new());
         for (other, known) in uploads.of_link(association, &link.id) {
             match &known.resource {

@@ -28,11 +28,10 @@ use filegrid_tree::{
     TreePath, View, keys, root_name,
 };
 
-use super::queue::Queued;
-use super::{ChangeSource, Committer};
+use crate::committer::transaction::Transaction;
 use crate::limits::RESTRICTION_STEPS_MAX_COUNT;
 use crate::moves::owned_rows::with_prefix;
-use crate::{Consumer, StoreError};
+use crate::{ChangeSource, Consumer, StoreError};
 
 /// Upper estimate of the bytes that a row needs in the log besides its key and value.
 const ROW_OVERHEAD_BYTES: usize = 48;
@@ -53,40 +52,30 @@ pub trait Mover: std::fmt::Debug + Send + Sync {
     fn may_know(&self, account: &Account) -> bool;
 }
 
-impl Committer {
-    /// Checks that a resolved change lifts no restriction, and returns the rows to store with it.
-    pub(super) fn keep_restrictions(
-        &self,
-        source: &ChangeSource,
-        command: &Command,
-        change: &Change,
-    ) -> Result<Rows, StoreError> {
-        if change.ops.iter().all(|op| vacated_place(op).is_none()) {
-            return Ok(Rows::new());
-        }
-        let view = self.rows.snapshot();
-        let mut rows = obsolete_rows(view.as_ref(), change)?;
-        if let Some(mover) = source.mover.as_deref() {
-            let mut queued = Rows::new();
-            for (_, entry) in self.queue.borrow().iter() {
-                if let Queued::Change { pins, .. } = entry {
-                    let all = pins.link_rows.iter();
-                    queued.extend(all.filter(|row| Consumer::Restricted.owns(&row.0)).cloned());
-                }
-            }
-            let overlay = self.overlay.borrow();
-            let tree = overlay.over(view.as_ref());
-            rows.extend(check_restrictions(
-                &tree,
-                view.as_ref(),
-                &queued,
-                mover,
-                command,
-                change,
-            )?);
-        }
-        Ok(rows)
+/// Checks that a resolved change lifts no restriction, and puts its marks and signposts.
+pub(super) fn keep_restrictions(
+    transaction: &mut Transaction<'_>,
+    source: &ChangeSource,
+    command: &Command,
+    change: &Change,
+) -> Result<(), StoreError> {
+    if change.ops.iter().all(|op| vacated_place(op).is_none()) {
+        return Ok(());
     }
+    // A signpost that is only queued stays. It does no harm, because a signpost need not lead to a mark.
+    let mut rows = obsolete_rows(transaction.stored(), change)?;
+    if let Some(mover) = source.mover.as_deref() {
+        rows.extend(check_restrictions(
+            transaction,
+            transaction,
+            &Rows::new(),
+            mover,
+            command,
+            change,
+        )?);
+    }
+    transaction.put(rows);
+    Ok(())
 }
 
 /// Returns the parent and the name of the directory that an operation moves or deletes.
@@ -109,7 +98,7 @@ fn key_of(association: AssociationId, directory: DirId, name: &str) -> Vec<u8> {
 }
 
 /// Returns the removals of the signposts and marks whose directories a change takes away.
-pub(super) fn obsolete_rows(view: &dyn View, change: &Change) -> Result<Rows, StoreError> {
+pub(crate) fn obsolete_rows(view: &dyn View, change: &Change) -> Result<Rows, StoreError> {
     let mut places = Vec::new();
     for op in &change.ops {
         places.extend(vacated_place(op));

@@ -2,8 +2,7 @@
 
 use filegrid_tree::{AssociationId, Command, TreePath};
 
-use super::ChangeSource;
-use crate::StoreError;
+use crate::{ChangeSource, EventSignal, StoreError};
 
 /// Knows the directories of bucket mirrors. Committers call it, so it must not wait.
 pub trait BucketGuard: Send + Sync {
@@ -42,4 +41,15 @@ pub enum BucketRefusal {
          mode of the mirror first"
     )]
     Moved,
+}
+
+/// Asks the guard about a command, if one is set.
+pub(super) fn check(
+    signal: &EventSignal,
+    association: AssociationId,
+    source: &ChangeSource,
+    command: &Command,
+) -> Result<(), StoreError> {
+    let guard = signal.bucket_guard.get();
+    guard.map_or(Ok(()), |guard| guard.check_command(association, source, command))
 }

@@ -7,18 +7,18 @@
 use std::cell::RefCell;
 use std::collections::HashMap;
 
-use filegrid_tree::{BlobId, Change, Op, TreeError};
+use filegrid_tree::{BlobId, Change, Command, Op, TreeError};
 
 use crate::StoreError;
 use crate::pins::AllPins;
 
 /// Released blobs, each with the sequence of the change that has released it.
 #[derive(Default)]
-pub(super) struct OffloadedBlobs(RefCell<HashMap<BlobId, u64>>);
+pub(crate) struct OffloadedBlobs(RefCell<HashMap<BlobId, u64>>);
 
 impl OffloadedBlobs {
     /// Adds the blobs that a change releases.
-    pub(super) fn add(&self, change: &Change, sequence: u64) {
+    fn add(&self, change: &Change, sequence: u64) {
         let mut blobs = self.0.borrow_mut();
         for op in &change.ops {
             if let Op::Put { released, .. } = op {
@@ -32,7 +32,7 @@ impl OffloadedBlobs {
     /// # Errors
     ///
     /// [`TreeError::Stale`]. The client has to open the file again.
-    pub(super) fn check_change(&self, change: &Change) -> Result<(), StoreError> {
+    fn check_change(&self, change: &Change) -> Result<(), StoreError> {
         if self.0.borrow().is_empty() {
             return Ok(());
         }
@@ -43,7 +43,7 @@ impl OffloadedBlobs {
     }
 
     /// Checks that `linked` has none of the blobs. Works like [`OffloadedBlobs::check_change`].
-    pub(super) fn check(&self, name: &str, linked: &[BlobId]) -> Result<(), StoreError> {
+    pub(crate) fn check(&self, name: &str, linked: &[BlobId]) -> Result<(), StoreError> {
         let blobs = self.0.borrow();
         if linked.iter().any(|blob| blobs.contains_key(blob)) {
             return Err(TreeError::Stale(name.to_owned()).into());
@@ -52,8 +52,24 @@ impl OffloadedBlobs {
     }
 
     /// Removes blobs that no client has open. Nobody can open them again once their change is applied.
-    pub(super) fn forget(&self, applied: u64, pins: &AllPins) {
+    pub(crate) fn forget(&self, applied: u64, pins: &AllPins) {
         let mut blobs = self.0.borrow_mut();
         blobs.retain(|blob, sequence| *sequence > applied || pins.is_pinned(*blob));
     }
+}
+
+/// Refuses new files that refer to offloaded blobs, and notes the blobs that the change with `sequence` offloads.
+pub(super) fn guard_blobs(
+    offloaded: &OffloadedBlobs,
+    command: &Command,
+    change: &Change,
+    sequence: u64,
+) -> Result<(), StoreError> {
+    match command {
+        // Only these commands get blobs from a client.
+        Command::Publish { .. } | Command::KeepUnconfirmed { .. } => offloaded.check_change(change)?,
+        Command::Offload { .. } => offloaded.add(change, sequence),
+        _ => {}
+    }
+    Ok(())
 }

@@ -33,7 +33,7 @@ use std::ops::ControlFlow;
 use filegrid_tree::{Actor, AssociationId, Change, DirId, EventKind, Id, Op, Row, View};
 use uuid::Uuid;
 
-use super::consumer_rows::ConsumerRow;
+use crate::committer::transaction::Transaction;
 use crate::limits::{ANCHOR_CHANGES_MAX_COUNT, ANCHOR_STEPS_MAX_COUNT, REPLACEMENT_MAX_MS};
 use crate::{Consumer, StoreError};
 
@@ -259,7 +259,7 @@ impl Tracked {
 
 /// Anchors of a log after all queued changes.
 #[derive(Debug, Default)]
-pub(super) struct AnchorIndex {
+pub(crate) struct AnchorIndex {
     anchors: HashMap<AnchorKey, Tracked>,
     /// Hash of each place that concerns an anchor. The anchor compares the place itself.
     places: BTreeSet<(u64, AnchorKey)>,
@@ -272,7 +272,7 @@ pub(super) struct FollowedAnchors(AnchorIndex);
 
 impl AnchorIndex {
     /// Reads the anchors of the associations that `is_own` accepts.
-    pub(super) fn read(view: &dyn View, is_own: &dyn Fn(AssociationId) -> bool) -> Result<Self, StoreError> {
+    pub(crate) fn read(view: &dyn View, is_own: &dyn Fn(AssociationId) -> bool) -> Result<Self, StoreError> {
         let (mut index, (from, to)) = (Self::default(), Consumer::Anchor.range());
         view.scan(&from, &to, &mut |key, value| {
             if parse_key(key).is_some_and(|(association, ..)| is_own(association)) {
@@ -284,7 +284,7 @@ impl AnchorIndex {
     }
 
     /// Notes a row of any consumer.
-    pub(super) fn note_row(&mut self, key: &[u8], value: Option<&[u8]>) {
+    pub(crate) fn note_row(&mut self, key: &[u8], value: Option<&[u8]>) {
         if let Some(key) = parse_key(key) {
             let anchor = value.and_then(Anchor::decode);
             let departure = None;
@@ -297,60 +297,6 @@ impl AnchorIndex {
         for (key, tracked) in followed.0.anchors {
             self.set(key, Some(tracked));
         }
-    }
-
-    /// Follows the entries through a change, and adds the rows of changed anchors to `rows`.
-    ///
-    /// `version` is that of the change.
-    ///
-    /// # Errors
-    ///
-    /// [`StoreError::TooManyAnchors`] if the change concerns too many anchors.
-    pub(super) fn follow(
-        &self,
-        change: &Change,
-        version: u64,
-        rows: &mut Vec<ConsumerRow>,
-    ) -> Result<FollowedAnchors, StoreError> {
-        let is_watched = |place: Place<'_>| self.keys_at(place).next().is_some();
-        let is_concerned = |op: &Op| match op {
-            Op::Remove { directory, name, .. } | Op::Detach { directory, name, .. } => {
-                is_watched((*directory, name))
-            }
-            Op::Rename {
-                from_directory,
-                from_name,
-                to_directory,
-                to_name,
-                ..
-            } => is_watched((*from_directory, from_name)) || is_watched((*to_directory, to_name)),
-            Op::Put { .. } | Op::Purge { .. } => false,
-        };
-        if self.places.is_empty() || !change.ops.iter().any(is_concerned) {
-            return Ok(FollowedAnchors::default());
-        }
-        let now = Moment {
-            version,
-            time_ms: change.time,
-            actor: change.origin().actor,
-        };
-        let mut follower = Follower {
-            before: self,
-            after: Self::default(),
-            steps: 0,
-        };
-        let kinds = change.events().map_or(&[][..], |events| events.kinds);
-        for (index, op) in change.ops.iter().enumerate() {
-            follower.apply(op, kinds.get(index) == Some(&(EventKind::FileMoved as u8)), &now)?;
-        }
-        let changed = follower.after.anchors.iter().filter(|(key, tracked)| {
-            self.anchors.get(*key).map(|before| &before.anchor) != Some(&tracked.anchor)
-        });
-        if changed.clone().count() > ANCHOR_CHANGES_MAX_COUNT {
-            return Err(StoreError::TooManyAnchors);
-        }
-        rows.extend(changed.map(|(key, tracked)| Anchor::row(*key, Some(&tracked.anchor))));
-        Ok(FollowedAnchors(follower.after))
     }
 
     fn keys_at(&self, place: Place<'_>) -> impl Iterator<Item = AnchorKey> + use<'_> {
@@ -397,6 +343,61 @@ impl AnchorIndex {
             }
         }
     }
+}
+
+/// Follows the entries through a change, and puts the rows of changed anchors.
+///
+/// `version` is that of the change.
+///
+/// # Errors
+///
+/// [`StoreError::TooManyAnchors`] if the change concerns too many anchors.
+pub(super) fn follow(
+    transaction: &mut Transaction<'_>,
+    before: &AnchorIndex,
+    change: &Change,
+    version: u64,
+) -> Result<FollowedAnchors, StoreError> {
+    let is_watched = |place: Place<'_>| before.keys_at(place).next().is_some();
+    let is_concerned = |op: &Op| match op {
+        Op::Remove { directory, name, .. } | Op::Detach { directory, name, .. } => {
+            is_watched((*directory, name))
+        }
+        Op::Rename {
+            from_directory,
+            from_name,
+            to_directory,
+            to_name,
+            ..
+        } => is_watched((*from_directory, from_name)) || is_watched((*to_directory, to_name)),
+        Op::Put { .. } | Op::Purge { .. } => false,
+    };
+    if before.places.is_empty() || !change.ops.iter().any(is_concerned) {
+        return Ok(FollowedAnchors::default());
+    }
+    let now = Moment {
+        version,
+        time_ms: change.time,
+        actor: change.origin().actor,
+    };
+    let mut follower = Follower {
+        before,
+        after: AnchorIndex::default(),
+        steps: 0,
+    };
+    let kinds = change.events().map_or(&[][..], |events| events.kinds);
+    for (index, op) in change.ops.iter().enumerate() {
+        follower.apply(op, kinds.get(index) == Some(&(EventKind::FileMoved as u8)), &now)?;
+    }
+    let changed =
+        follower.after.anchors.iter().filter(|(key, tracked)| {
+            before.anchors.get(*key).map(|old| &old.anchor) != Some(&tracked.anchor)
+        });
+    if changed.clone().count() > ANCHOR_CHANGES_MAX_COUNT {
+        return Err(StoreError::TooManyAnchors);
+    }
+    transaction.put(changed.map(|(key, tracked)| Anchor::row(*key, Some(&tracked.anchor))));
+    Ok(FollowedAnchors(follower.after))
 }
 
 /// Applies the operations of a change to copies of the anchors: the log may still refuse it.

@@ -18,10 +18,9 @@ use filegrid_base::clock;
 use filegrid_tree::{AssociationId, Command, View};
 use serde::{Deserialize, Serialize};
 
-use super::Committer;
-use super::consumer_rows::ConsumerRow;
-use super::shares::ShareLimits;
-use crate::{Consumer, StoreError, log_of};
+use super::shares::{ShareLimits, count_uploads};
+use crate::committer::transaction::Transaction;
+use crate::{ChangeSource, Consumer, StoreError};
 
 /// Link by which a file is uploaded: a signed link, which ends with that file, or a share link.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,64 +86,22 @@ fn key(association: AssociationId, id: &str) -> Vec<u8> {
     Consumer::EndedLink.key(&[association.as_bytes(), id.as_bytes()])
 }
 
-impl Committer {
-    /// Returns the row that ends the link of an upload, after checking that it has not ended yet.
-    ///
-    /// Another upload or a revocation may still be queued. A share link does not end, and counts the upload instead.
-    pub(super) fn use_up(
-        &self,
-        association: AssociationId,
-        link: &UploadLink,
-        command: &Command,
-        entries: u64,
-    ) -> Result<ConsumerRow, StoreError> {
-        if let Some(limits) = &link.share {
-            return self.count_uploads(association, link, limits, command, entries);
-        }
-        check_link(self.rows.snapshot().as_ref(), association, &link.id)?;
-        let row = ended_link_row(association, &link.id, link.until_ms);
-        let queue = self.queue.borrow();
-        let is_ending = queue
-            .iter()
-            .any(|(_, queued)| queued.consumer_value(&row.0).is_some());
-        if is_ending || link.until_ms <= clock::now_ms() {
-            return Err(StoreError::LinkEnded);
-        }
-        Ok(row)
+/// Ends the link of an upload, unless it has ended already. A share link counts the upload instead.
+pub(super) fn use_up(
+    transaction: &mut Transaction<'_>,
+    association: AssociationId,
+    source: &ChangeSource,
+    command: &Command,
+    entries: u64,
+) -> Result<(), StoreError> {
+    let Some(link) = &source.link else { return Ok(()) };
+    if let Some(limits) = &link.share {
+        return count_uploads(transaction, association, link, limits, command, entries);
     }
-
-    /// Removes the rows of links that nobody could use any more.
-    ///
-    /// Reads a limited number after `cursor`, and sets that to the last one, or clears it at the end.
-    ///
-    /// # Errors
-    ///
-    /// If the tree cannot be read or written.
-    pub fn forget_links(&self, cursor: &mut Vec<u8>, now_ms: i64) -> Result<(), StoreError> {
-        let is_over = |value: &[u8]| value.try_into().map_or(0, i64::from_le_bytes) <= now_ms;
-        self.forget_consumer_rows(Consumer::EndedLink, cursor, &is_over)
+    check_link(transaction, association, &link.id)?;
+    if link.until_ms <= clock::now_ms() {
+        return Err(StoreError::LinkEnded);
     }
-
-    /// Removes rows of consumers if `is_over` returns true for their value.
-    ///
-    /// The association must follow the letter of `consumer` in their keys. Reads a limited number after `cursor`, and
-    /// sets that to the last one, or clears it at the end.
-    ///
-    /// # Errors
-    ///
-    /// If the tree cannot be read or written.
-    pub fn forget_consumer_rows(
-        &self,
-        consumer: Consumer,
-        cursor: &mut Vec<u8>,
-        is_over: &dyn Fn(&[u8]) -> bool,
-    ) -> Result<(), StoreError> {
-        let is_own = |key: &[u8]| {
-            let association = key.get(2..).and_then(AssociationId::split_from);
-            association.is_some_and(|(association, _)| log_of(association, self.logs) == self.number)
-        };
-        self.remove_rows(consumer.range(), cursor, &|key, value| {
-            is_own(key) && is_over(value)
-        })
-    }
+    transaction.put([ended_link_row(association, &link.id, link.until_ms)]);
+    Ok(())
 }

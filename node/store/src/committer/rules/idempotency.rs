@@ -22,20 +22,19 @@
 //!
 //! These rows are in the same batch of the log as the files or the new upload. After a crash there are all or none.
 
-use std::ops::{ControlFlow, Range};
+use std::ops::Range;
 use std::sync::Arc;
 
 use filegrid_base::trusted_clock::{self, TrustedTime};
-use filegrid_base::uring;
 use filegrid_common::calendar::DAY_MS;
 use filegrid_tree::{AssociationId, Id, View};
 
-use super::claims::WithQueuedRows;
-use super::consumer_rows::ConsumerRow;
-use super::{ChangeId, Committer};
+use crate::committer::consumer_rows::ConsumerRow;
+use crate::committer::transaction::Transaction;
 use crate::kv::read_decoded;
 use crate::limits::{IDEMPOTENCY_KEY_LIFETIME_MS, IDEMPOTENCY_KEY_MIN_LIFETIME_MS};
-use crate::{Consumer, Store, StoreError};
+use crate::resumable::ResumableChange;
+use crate::{ChangeId, ChangeSource, Consumer, Store, StoreError};
 
 /// Keys that expire in one step: some 40 KiB of records.
 const EXPIRED_STEP_COUNT: usize = if cfg!(test) { 2 } else { 250 };
@@ -221,116 +220,87 @@ impl Store {
     }
 }
 
-impl Committer {
-    /// Refuses a key that an applied or queued request has used up.
-    ///
-    /// It precedes the check of quotas, so that a repeated request takes no room from the bin.
-    pub(super) fn check_key(&self, used: Option<&KeyUse>) -> Result<(), StoreError> {
-        if let Some(used) = used
-            && WithQueuedRows(self, self.rows.snapshot().as_ref()).get(&used.key.row(), &mut |_| {})?
+/// Refuses a key that an applied or queued request has used up.
+///
+/// It precedes the check of quotas, so that a repeated request takes no room from the bin.
+pub(crate) fn check_unused(transaction: &Transaction<'_>, used: Option<&KeyUse>) -> Result<(), StoreError> {
+    if let Some(used) = used
+        && transaction.get(&used.key.row(), &mut |_| {})?
+    {
+        return Err(StoreError::KeyInUse);
+    }
+    Ok(())
+}
+
+/// Uses up the key of a source, if it has one. `published` ends the upload whose file the change publishes.
+pub(super) fn use_up_by_change(
+    transaction: &mut Transaction<'_>,
+    source: &ChangeSource,
+    change: ChangeId,
+    published: &[ResumableChange],
+) -> Result<(), StoreError> {
+    let Some(used) = &source.key else { return Ok(()) };
+    let upload = match published.first() {
+        Some(ResumableChange::Published(key, note)) => key.last_chunk().map(|id| (Id(*id), note.length)),
+        _ => None,
+    };
+    use_up(transaction, used, Some(change), upload)
+}
+
+/// Stores a checked key with its result.
+///
+/// At the limit, the key replaces the user's oldest key.
+pub(crate) fn use_up(
+    transaction: &mut Transaction<'_>,
+    used: &KeyUse,
+    change: Option<ChangeId>,
+    upload: Option<(Id, u64)>,
+) -> Result<(), StoreError> {
+    let key = &used.key;
+    let owner = [*key.association.as_bytes(), key.user];
+    let mut queue = KeyQueue::read(transaction, owner.as_flattened())?;
+    if queue.count() >= used.max_count {
+        let (time_ms, name) = queue.oldest()?;
+        if time_ms
+            > trusted_clock::now()
+                .minus_ms(IDEMPOTENCY_KEY_MIN_LIFETIME_MS)
+                .earliest_ms()
         {
-            return Err(StoreError::KeyInUse);
+            return Err(StoreError::TooManyKeys(used.max_count));
         }
-        Ok(())
+        queue.forget_oldest(&name);
     }
+    let result = StoredResult {
+        request: used.request,
+        time_ms: trusted_clock::stamp_ms(),
+        change,
+        upload,
+    };
+    queue.push(result.time_ms, &key.name);
+    queue.rows.push((key.row(), Some(result.encode())));
+    transaction.put(queue.into_rows());
+    Ok(())
+}
 
-    /// Returns the rows that store a checked key with its result.
-    ///
-    /// At the limit, the key replaces the user's oldest key.
-    pub(super) fn key_rows(
-        &self,
-        used: &KeyUse,
-        change: Option<ChangeId>,
-        upload: Option<(Id, u64)>,
-    ) -> Result<Vec<ConsumerRow>, StoreError> {
-        let (key, snapshot) = (&used.key, self.rows.snapshot());
-        let view = WithQueuedRows(self, snapshot.as_ref());
-        let owner = [*key.association.as_bytes(), key.user];
-        let mut queue = KeyQueue::read(&view, owner.as_flattened())?;
-        if queue.count() >= used.max_count {
-            let (time_ms, name) = queue.oldest()?;
-            if time_ms
-                > trusted_clock::now()
-                    .minus_ms(IDEMPOTENCY_KEY_MIN_LIFETIME_MS)
-                    .earliest_ms()
-            {
-                return Err(StoreError::TooManyKeys(used.max_count));
-            }
+/// Makes one step of the expiry of a user's keys. Puts no rows at its end.
+pub(crate) fn expire(
+    transaction: &mut Transaction<'_>,
+    owner: &[u8],
+    now: TrustedTime,
+) -> Result<(), StoreError> {
+    let mut queue = KeyQueue::read(transaction, owner)?;
+    for _ in queue.numbers.clone().take(EXPIRED_STEP_COUNT) {
+        let (time_ms, name) = queue.oldest()?;
+        if time_ms <= now.minus_ms(IDEMPOTENCY_KEY_LIFETIME_MS).earliest_ms() {
             queue.forget_oldest(&name);
-        }
-        let result = StoredResult {
-            request: used.request,
-            time_ms: trusted_clock::stamp_ms(),
-            change,
-            upload,
-        };
-        queue.push(result.time_ms, &key.name);
-        queue.rows.push((key.row(), Some(result.encode())));
-        Ok(queue.into_rows())
-    }
-
-    /// Uses up a key without an upload. Returns when that is durable and applied.
-    pub(crate) async fn close_key(&self, used: &KeyUse) -> Result<(), StoreError> {
-        let append = || {
-            self.check_key(Some(used))?;
-            self.append_consumer_rows(&self.key_rows(used, None, None)?)
-        };
-        self.when_ready(append)
-            .await?
-            .await
-            .map_err(|_| StoreError::Fenced)
-    }
-
-    /// Removes the idempotency keys that have expired at `now`, of one association or of all in this log.
-    ///
-    /// # Errors
-    ///
-    /// If the tree cannot be read, or the log is full or fenced.
-    pub async fn expire_keys(&self, only: Option<AssociationId>, now: TrustedTime) -> Result<(), StoreError> {
-        let kind = Consumer::KeyOwner;
-        let (mut from, to) = only.map_or_else(|| kind.range(), |one| kind.range_of(one));
-        loop {
-            let mut next = None;
-            self.rows.snapshot().scan(&from, &to, &mut |key, _| {
-                next = Some(key.to_vec());
-                ControlFlow::Break(())
-            })?;
-            let Some(row) = next else { return Ok(()) };
-            let owner = row.get(kind.prefix_bytes()..).unwrap_or_default();
-            let step = || {
-                let rows = self.expired_rows(owner, now)?;
-                (!rows.is_empty())
-                    .then(|| self.append_consumer_rows(&rows))
-                    .transpose()
-            };
-            while let Some(applied) = self.when_ready(step).await? {
-                applied.await.map_err(|_| StoreError::Fenced)?;
-            }
-            from = [row.as_slice(), &[0]].concat();
-            uring::yield_now().await;
+        } else if time_ms > now.latest_ms().saturating_add(DAY_MS) {
+            // The clock was far ahead. The key would keep all later keys until that date.
+            queue.pop();
+            queue.push(now.latest_ms(), &name);
+        } else {
+            break;
         }
     }
-
-    /// Returns the rows for one step of the expiry of a user's keys; none at its end.
-    fn expired_rows(&self, owner: &[u8], now: TrustedTime) -> Result<Vec<ConsumerRow>, StoreError> {
-        if !AssociationId::split_from(owner).is_some_and(|(association, _)| self.owns(association)) {
-            return Ok(Vec::new());
-        }
-        let snapshot = self.rows.snapshot();
-        let view = WithQueuedRows(self, snapshot.as_ref());
-        let mut queue = KeyQueue::read(&view, owner)?;
-        for _ in queue.numbers.clone().take(EXPIRED_STEP_COUNT) {
-            let (time_ms, name) = queue.oldest()?;
-            if time_ms <= now.minus_ms(IDEMPOTENCY_KEY_LIFETIME_MS).earliest_ms() {
-                queue.forget_oldest(&name);
-            } else if time_ms > now.latest_ms().saturating_add(DAY_MS) {
-                // The clock was far ahead. The key would keep all later keys until that date.
-                queue.pop();
-                queue.push(now.latest_ms(), &name);
-            } else {
-                break;
-            }
-        }
-        Ok(queue.into_rows())
-    }
+    transaction.put(queue.into_rows());
+    Ok(())
 }
