@@ -23,6 +23,7 @@ use crate::delivery_state::Delivery;
 use crate::failure::Interruption;
 use crate::flow::Flow;
 use crate::job::{FileFacts, FlowJob, FlowJobState, JOB_ROW, JobId, OVERTAKEN_ROW};
+use crate::job_source::Source;
 use crate::local_files::{LocalChange, Payload};
 use crate::loss::FORGOTTEN;
 use crate::memory::{Relative, inherited};
@@ -58,7 +59,7 @@ pub(crate) async fn attempt(flow: &Flow<'_>, locks: &SourceLocks, taken: TakenJo
         // The other flow may have been stopped while its last commit was on the way.
         flow.context.events.wait_for_writes(association).await?;
     }
-    let held_as = taken.job.held_as.clone();
+    let held_as = taken.job.local().held_as.clone();
     let Some(mut stored) = StoredJob::open(flow, taken.id, taken.job)? else {
         // The version was replaced while a person gave its job up.
         if let Some(name) = held_as {
@@ -136,7 +137,7 @@ impl Attempt<'_> {
         {
             delivery.change_place(None)?;
         }
-        if !self.stored.job.is_fetched && settings.to.target.is_none() {
+        if !self.stored.job.remote().is_fetched && settings.to.target.is_none() {
             self.check_needed_room()?;
         }
         match (settings.from.target, settings.to.target) {
@@ -195,18 +196,21 @@ impl Attempt<'_> {
         theirs: FlowJob,
     ) -> Result<(), Interruption> {
         let own = self.stored.job.clone();
-        self.stored.job = FlowJob {
+        let is_in_doubt = self.flow.loss.doubts(&theirs);
+        let job = &mut self.stored.job;
+        *job = FlowJob {
             order: own.order,
-            path: own.path.clone(),
-            marker: own.marker,
-            held_as: own.held_as.clone(),
             epoch: own.epoch,
             cleared_loss: own.cleared_loss,
-            is_fetched: theirs.is_fetched && !self.flow.loss.doubts(&theirs),
-            remote: own.remote.clone(),
             ..theirs
         };
-        self.stored.job.forget_failures();
+        job.copy_place(&own);
+        if let Source::Remote(remote) = &mut job.source {
+            remote.version.clone_from(&own.remote().version);
+            remote.marker = own.remote().marker;
+            remote.is_fetched &= !is_in_doubt;
+        }
+        job.forget_failures();
         let changes = FileChanges {
             rows: vec![(row, None)],
             ..FileChanges::default()
@@ -254,7 +258,7 @@ impl Attempt<'_> {
     }
 
     fn local_content(&self, row: &FileRow) -> Arc<dyn StepContent> {
-        let path = self.stored.job.held_as.is_none().then(|| self.source_path());
+        let path = self.stored.job.held_as().is_none().then(|| self.source_path());
         LocalContent::shared(self.flow, path, row.clone())
     }
 
@@ -362,7 +366,7 @@ impl Attempt<'_> {
         let (mut source, mut next) = (self.stored.source_facts(), self.stored.taken());
         if let Some(row) = row {
             let (view, job) = (self.flow.context.client.view(), &self.stored.job);
-            next = match job.held_as {
+            next = match job.held_as() {
                 Some(_) => {
                     change
                         .add_held_fate(view.as_ref(), &job.path, job.was_emptied)
@@ -403,7 +407,7 @@ impl Attempt<'_> {
         let (source, mut change, mut results) =
             (self.local_content(&row), LocalChange::new(self.flow), Vec::new());
         for (path, content) in self.apply_steps(Arc::clone(&source)).await? {
-            let payload = if Arc::ptr_eq(&content, &source) && self.stored.job.held_as.is_none() {
+            let payload = if Arc::ptr_eq(&content, &source) && self.stored.job.held_as().is_none() {
                 Payload::Copy(self.source_path(), Box::new(row.clone()))
             } else {
                 Payload::Stored(change.store(&content).await?)

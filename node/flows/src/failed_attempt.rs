@@ -86,12 +86,12 @@ impl Attempt<'_> {
     /// Returns false if that does not apply.
     async fn set_aside(&mut self) -> Result<bool, Interruption> {
         let (flow, job) = (self.flow, &self.stored.job);
-        let is_due = job.state == FlowJobState::Failed && job.moved_to.is_none() && !job.is_fetched;
+        let is_due = job.state == FlowJobState::Failed && job.moved_to.is_none() && !job.remote().is_fetched;
         let Some(failed) = flow
             .plan
             .failed
             .as_ref()
-            .filter(|_| is_due && job.held_as.is_none())
+            .filter(|_| is_due && job.held_as().is_none())
         else {
             return Ok(false);
         };
@@ -100,7 +100,7 @@ impl Attempt<'_> {
             failed.join(&TreePath::from_walk(&job.path)),
         );
         let path = if flow.plan.is_fetching() {
-            let Some(download) = self.download.as_ref().filter(|_| job.is_checked) else {
+            let Some(download) = self.download.as_ref().filter(|_| job.remote().is_checked) else {
                 return Ok(false);
             };
             let payload = Payload::Stored(change.store(download).await?);
@@ -110,9 +110,8 @@ impl Attempt<'_> {
                 .await?
         } else {
             let view = flow.context.client.view();
-            change
-                .move_source(view.as_ref(), (&self.stored.source_path(), job.version), &wanted)
-                .await?
+            let source = (&self.stored.source_path(), job.local().version);
+            change.move_source(view.as_ref(), source, &wanted).await?
         };
         self.stored.job.moved_to = Some(path.to_string());
         change.changes.event = self.stored.failure_event();

@@ -42,18 +42,18 @@ impl<'a> Attempt<'a> {
     /// Runs a job with a remote source.
     pub(crate) async fn fetch(&mut self, target: Uuid) -> Result<(), Interruption> {
         let flow = self.flow;
-        self.step = if self.stored.job.is_fetched {
+        self.step = if self.stored.job.remote().is_fetched {
             "after"
         } else {
             "fetch"
         };
-        if self.stored.job.has_invalid_name {
+        if self.stored.job.remote().has_invalid_name {
             let reason = "the name cannot be part of a path; ask the partner to rename the file";
             return Err(Interruption::Permanent(reason.to_owned()));
         }
         let (path, id) = (self.stored.source_path(), self.stored.source_id());
         let source = RemoteSource::new(flow, flow.partner(target)?, path, id);
-        let (mut taken, was_fetched) = (self.stored.taken(), self.stored.job.is_fetched);
+        let (mut taken, was_fetched) = (self.stored.taken(), self.stored.job.remote().is_fetched);
         if !was_fetched {
             let download = self.receive(&source).await?;
             let earlier = self.earlier_download()?;
@@ -74,9 +74,9 @@ impl<'a> Attempt<'a> {
             // A file that was given up or skipped exists only at the partner.
             let keeps = self.keeps_source() || earlier.as_ref().is_some_and(|earlier| !earlier.is_stored);
             let next = if keeps { taken.clone() } else { Next::Open };
-            self.stored.job.is_fetched = true;
+            self.stored.job.remote_mut()?.is_fetched = true;
             let committed = self.stored.commit(change.changes, next).await;
-            self.stored.job.is_fetched = committed.is_ok();
+            self.stored.job.remote_mut()?.is_fetched = committed.is_ok();
             committed?;
             metrics::mine()
                 .flow_jobs_succeeded
@@ -109,21 +109,21 @@ impl<'a> Attempt<'a> {
             Some(download) => download,
             None => self.begin_download(source).await?,
         };
-        if self.stored.job.checksums.is_none() {
+        if self.stored.job.remote().checksums.is_none() {
             let sums = checksums_of(stream_of(Arc::clone(&download)), u64::MAX).await?;
-            self.stored.job.checksums = sums.map(Box::new);
+            self.stored.job.remote_mut()?.checksums = sums.map(Box::new);
         }
         self.download = Some(Arc::clone(&download));
         for _ in 1..SHORT_DOWNLOADS_MAX_COUNT {
-            if self.stored.job.is_checked {
+            if self.stored.job.remote().is_checked {
                 break;
             }
             match self.check(source, &download).await? {
                 Some(other) => download = other,
-                None => self.stored.job.is_checked = true,
+                None => self.stored.job.remote_mut()?.is_checked = true,
             }
         }
-        if !self.stored.job.is_checked {
+        if !self.stored.job.remote().is_checked {
             let reason = "the file is shorter than its listed size, and its downloads differ";
             return Err(Interruption::Temporary(reason.to_owned()));
         }
@@ -134,7 +134,7 @@ impl<'a> Attempt<'a> {
         &mut self,
         source: &RemoteSource<'_>,
     ) -> Result<Arc<dyn StepContent>, Interruption> {
-        let earlier = self.stored.job.received_as;
+        let earlier = self.stored.job.remote().received_as;
         let presence = source.presence().await?;
         if presence != Presence::Unchanged {
             return Err(match earlier {
@@ -152,24 +152,28 @@ impl<'a> Attempt<'a> {
         self.flow.context.steps.check_spool_room(needed).await?;
         let fresh = || JobId::of_parts(&[self.stored.id.0.as_bytes(), &clock::now_us().to_le_bytes()]);
         let received_as = Some(earlier.unwrap_or_else(fresh));
-        let job = &mut self.stored.job;
-        (job.received_as, job.is_checked, job.checksums, job.doubt) = (received_as, false, None, None);
+        let remote = self.stored.job.remote_mut()?;
+        (remote.received_as, remote.is_checked) = (received_as, false);
+        (remote.checksums, remote.doubt) = (None, None);
         self.stored.save(Vec::new(), Next::Open).await?;
-        let bytes = source.open().await.map_err(|error| {
-            // Without a reply the server may have opened the file.
-            if error == PartnerError::Missing || error.is_refusal() {
-                self.stored.job.received_as = earlier;
-            }
-            Interruption::from(error)
-        })?;
-        let (download, sums) = source.spool(bytes, self.stored.job.size).await?;
-        self.note_download(&download, sums);
+        let opened = source.open().await;
+        // Without a reply the server may have opened the file.
+        if matches!(&opened, Err(error) if *error == PartnerError::Missing || error.is_refusal()) {
+            self.stored.job.remote_mut()?.received_as = earlier;
+        }
+        let (download, sums) = source.spool(opened?, self.stored.job.size).await?;
+        self.note_download(&download, sums)?;
         Ok(download)
     }
 
-    fn note_download(&mut self, download: &Arc<dyn StepContent>, sums: Checksums) {
+    fn note_download(
+        &mut self,
+        download: &Arc<dyn StepContent>,
+        sums: Checksums,
+    ) -> Result<(), Interruption> {
         (self.download, self.has_downloaded) = (Some(Arc::clone(download)), true);
-        self.stored.job.checksums = Some(Box::new(sums));
+        self.stored.job.remote_mut()?.checksums = Some(Box::new(sums));
+        Ok(())
     }
 
     /// Leaves a file at the partner while it cannot fit.
@@ -198,7 +202,7 @@ impl<'a> Attempt<'a> {
         source: &RemoteSource<'_>,
         download: &Arc<dyn StepContent>,
     ) -> Result<Option<Arc<dyn StepContent>>, Interruption> {
-        if let Some(reason) = &self.stored.job.doubt {
+        if let Some(reason) = &self.stored.job.remote().doubt {
             return Err(Interruption::Uncertain(reason.clone()));
         }
         let presence = source.presence().await?;
@@ -215,7 +219,7 @@ impl<'a> Attempt<'a> {
             }
             // An object is replaced as a whole, and the download may be the new one, which gets a job of its own.
             Presence::Changed if source.partner.is_object_store() && self.stored.held()?.is_none() => {
-                (self.download, self.stored.job.received_as) = (None, None);
+                (self.download, self.stored.job.remote_mut()?.received_as) = (None, None);
                 return Err(Interruption::Vanished);
             }
             Presence::Changed => {
@@ -235,27 +239,30 @@ impl<'a> Attempt<'a> {
             bytes => bytes?,
         };
         let (second, sums) = source.spool(bytes, self.stored.job.size).await?;
-        if self.stored.job.checksums.as_deref() == Some(&sums) {
+        if self.stored.job.remote().checksums.as_deref() == Some(&sums) {
             return Ok(None);
         }
         if second.size() < download.size() {
             return Ok(Some(Arc::clone(download)));
         }
         self.stored.release().await;
-        self.note_download(&second, sums);
+        self.note_download(&second, sums)?;
         Ok(Some(second))
     }
 
     /// Notes a doubt about the download, which only a person ends.
     fn doubt(&mut self, reason: String) -> Interruption {
-        Interruption::Uncertain(self.stored.job.doubt.insert(reason).clone())
+        match self.stored.job.remote_mut() {
+            Ok(remote) => Interruption::Uncertain(remote.doubt.insert(reason).clone()),
+            Err(vanished) => vanished,
+        }
     }
 
     /// Lets the store hold the download, if there is one and the job still needs it.
     async fn hold(&mut self) -> Result<(), Interruption> {
         let (flow, job) = (self.flow, &self.stored.job);
-        if let (Some(download), Some(id)) = (&self.download, job.received_as)
-            && !job.is_fetched
+        if let (Some(download), Some(id)) = (&self.download, job.remote().received_as)
+            && !job.remote().is_fetched
             && self.stored.held()?.is_none()
         {
             let staged = stage(flow, download).await?;
@@ -314,7 +321,7 @@ impl<'a> Attempt<'a> {
     /// Returns the row of an earlier job with the same content, if the time of the file cannot tell.
     fn earlier_download(&self) -> Result<Option<Taken>, Interruption> {
         let (flow, job) = (self.flow, &self.stored.job);
-        let Some((remote, sums)) = job.remote.as_ref().zip(job.checksums.as_ref()) else {
+        let Some((remote, sums)) = job.remote().version.as_ref().zip(job.remote().checksums.as_ref()) else {
             return Ok(None);
         };
         let (view, path) = (flow.context.client.view(), TreePath::from_walk(&remote.path));
@@ -362,7 +369,7 @@ impl<'a> Attempt<'a> {
         }
         self.add_results(&mut change, results).await?;
         let mut facts = self.stored.source_facts();
-        if let Some(sums) = &self.stored.job.checksums {
+        if let Some(sums) = &self.stored.job.remote().checksums {
             facts = FileFacts::with_checksums(facts.path, download.size(), sums);
         }
         change.changes.event = self.stored.success_event(&facts, &change.results);

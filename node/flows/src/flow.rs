@@ -119,7 +119,7 @@ impl<'a> Flow<'a> {
 
     /// Returns the time until which the source of a new job must be left alone; `None` if it is ready.
     pub(crate) fn quiet_until(&self, job: &FlowJob, now_ms: i64) -> Option<i64> {
-        if self.plan.is_fetching() || self.plan.settings.settle_seconds == 0 || job.held_as.is_some() {
+        if self.plan.is_fetching() || self.plan.settings.settle_seconds == 0 || job.held_as().is_some() {
             return None;
         }
         let (source, senders) = (self.plan.source_path(&job.path), &self.context.senders);

@@ -150,7 +150,7 @@ async fn move_content_to_bin(context: &FlowContext, flow: JobKey) -> Result<(), 
     }
     held::release_all(context, flow, &|_| HeldFate::Bin).await?;
     for job in jobs_of(client.view().as_ref(), flow)? {
-        if let Some(id) = job.received_as.map(Id::from)
+        if let Some(id) = job.remote().received_as.map(Id::from)
             && let Some(row) = client.held(association, id)?
             && let Some(bytes) = client.read_held(association, &row, 0..row.size).await?
         {
@@ -244,7 +244,7 @@ async fn release_orphans(context: &FlowContext, association: AssociationId) -> R
     for owner in present {
         for id in jobs_of(view.as_ref(), *owner)?
             .iter()
-            .filter_map(|job| job.received_as)
+            .filter_map(|job| job.remote().received_as)
         {
             orphans.remove(&id.into());
         }

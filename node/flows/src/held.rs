@@ -12,6 +12,7 @@ use uuid::Uuid;
 
 use crate::context::FlowContext;
 use crate::flow::Flow;
+use crate::job_source::Source;
 use crate::memory::FlowRecord;
 use crate::plan::FlowPlan;
 use crate::search::Candidate;
@@ -77,7 +78,9 @@ pub(crate) async fn release_all(
 impl Flow<'_> {
     pub(crate) fn held_candidate(&self, held: HeldVersion) -> Candidate {
         let mut candidate = self.local_candidate(&path_below(&held), &held.row);
-        candidate.job.held_as = Some(held.name);
+        if let Source::Local(local) = &mut candidate.job.source {
+            local.held_as = Some(held.name);
+        }
         candidate
     }
 

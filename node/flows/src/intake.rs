@@ -297,7 +297,7 @@ impl<'a> Intake<'a> {
             unseen.remove(&candidate.id);
             // Only the end of its job takes a held version away.
             if changed.contains(&candidate.id)
-                && (candidate.job.held_as.is_none() || !queue.contains(candidate.id))
+                && (candidate.job.held_as().is_none() || !queue.contains(candidate.id))
             {
                 stale.push(candidate.job.path);
                 continue;

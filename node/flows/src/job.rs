@@ -17,10 +17,12 @@ use filegrid_jobs::JobKey;
 use filegrid_store::Consumer;
 use filegrid_targets::PartnerFile;
 use filegrid_tree::{FileRow, Id, TreePath};
-use serde::{Deserialize, Serialize};
+use serde::ser::SerializeMap as _;
+use serde::{Deserialize, Serialize, Serializer};
 use uuid::Uuid;
 
 use crate::delivery_state::Delivery;
+use crate::job_source::Source;
 use crate::limits::NAMED_RESULTS_MAX;
 
 pub(crate) const JOB_ROW: u8 = b'j';
@@ -168,27 +170,20 @@ pub enum FlowJobState {
 }
 
 /// An unfinished job. Times are in Unix milliseconds.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+///
+/// A new field is stored only if the implementation of [`Serialize`] below names it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct FlowJob {
     /// Position in the order of arrival.
     pub(crate) order: u64,
     /// Path of the source below `from`, with a slash at its beginning.
     pub(crate) path: String,
-    /// Version of a local source.
-    pub(crate) version: u64,
+    #[serde(flatten)]
+    pub(crate) source: Source,
     pub(crate) size: u64,
-    /// Identity of a remote source's marker.
-    pub(crate) marker: Option<JobId>,
-    /// True if the remote name cannot be part of a path.
-    pub(crate) has_invalid_name: bool,
     /// Time at which it was found, or at which a run of the schedule has admitted it.
     pub(crate) created_at: i64,
-    /// Time since which the flow owes a local source.
-    pub(crate) owed_since: Option<i64>,
-    /// Name under which the store holds a local source that was replaced.
-    #[serde(skip)]
-    pub(crate) held_as: Option<String>,
     pub(crate) state: FlowJobState,
     /// Number of failed attempts.
     pub(crate) attempts: u32,
@@ -199,36 +194,60 @@ pub(crate) struct FlowJob {
     pub(crate) failure: Option<(String, String)>,
     /// Path in the tree that the source has got in `failedPath`.
     pub(crate) moved_to: Option<String>,
-    /// True if the results of a remote source are stored, and only its fate is left.
-    pub(crate) is_fetched: bool,
     pub(crate) delivery: Option<Box<Delivery>>,
     /// Epoch of the flow in which the job has begun to act at a partner.
     pub(crate) epoch: u32,
-    /// Version of a remote source. Jobs of versions before 0.4.0, and those of invalid names, have none.
-    pub(crate) remote: Option<Box<RemoteVersion>>,
-    /// ID under which the store holds the download, if that was necessary.
-    ///
-    /// It is set before the download begins.
-    pub(crate) received_as: Option<JobId>,
-    /// True if the download is known to be the whole source, or a person has accepted it.
-    pub(crate) is_checked: bool,
-    /// Reason why the download may be a part of the source.
-    pub(crate) doubt: Option<String>,
-    /// Checksums of the download.
-    pub(crate) checksums: Option<Box<Checksums>>,
     /// True if a program has replaced a file with content by an empty one.
     pub(crate) was_emptied: bool,
     /// Room in the quota that the results need, in bytes, and the revision of the flow that has made them.
     pub(crate) needed_room: Option<(i64, u64)>,
     /// Time of the loss after which the source has arrived, or a person has decided about the job.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) cleared_loss: Option<i64>,
     /// True if the job is uncertain only because the node has lost data.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_forgotten: bool,
     /// True if the job has waited for the sender, who may replace or remove the file meanwhile.
     #[serde(skip)]
     pub(crate) has_waited: bool,
+}
+
+/// Writes the row, which has the keys of both kinds of source between the other keys.
+impl Serialize for FlowJob {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let local = self.local();
+        let remote = self.remote();
+        let mut row = serializer.serialize_map(None)?;
+        row.serialize_entry("order", &self.order)?;
+        row.serialize_entry("path", &self.path)?;
+        row.serialize_entry("version", &local.version)?;
+        row.serialize_entry("size", &self.size)?;
+        row.serialize_entry("marker", &remote.marker)?;
+        row.serialize_entry("hasInvalidName", &remote.has_invalid_name)?;
+        row.serialize_entry("createdAt", &self.created_at)?;
+        row.serialize_entry("owedSince", &local.owed_since)?;
+        row.serialize_entry("state", &self.state)?;
+        row.serialize_entry("attempts", &self.attempts)?;
+        row.serialize_entry("firstFailedAt", &self.first_failed_at)?;
+        row.serialize_entry("retryAt", &self.retry_at)?;
+        row.serialize_entry("failure", &self.failure)?;
+        row.serialize_entry("movedTo", &self.moved_to)?;
+        row.serialize_entry("isFetched", &remote.is_fetched)?;
+        row.serialize_entry("delivery", &self.delivery)?;
+        row.serialize_entry("epoch", &self.epoch)?;
+        row.serialize_entry("remote", &remote.version)?;
+        row.serialize_entry("receivedAs", &remote.received_as)?;
+        row.serialize_entry("isChecked", &(remote.is_checked || local.was_retried))?;
+        row.serialize_entry("doubt", &remote.doubt)?;
+        row.serialize_entry("checksums", &remote.checksums)?;
+        row.serialize_entry("wasEmptied", &self.was_emptied)?;
+        row.serialize_entry("neededRoom", &self.needed_room)?;
+        if let Some(time) = self.cleared_loss {
+            row.serialize_entry("clearedLoss", &time)?;
+        }
+        if self.is_forgotten {
+            row.serialize_entry("isForgotten", &true)?;
+        }
+        row.end()
+    }
 }
 
 /// CRC32 and SHA-256 of some content.
@@ -252,18 +271,21 @@ impl FlowJob {
 
     /// Returns the ID that the source has in a flow; `None` if the job does not know its version.
     pub(crate) fn source_in(&self, flow: JobKey) -> Option<JobId> {
-        let local = (self.version != 0).then(|| JobId::of_version(flow, self.version));
-        local.or_else(|| Some(self.remote.as_ref()?.id_in(flow)))
+        match &self.source {
+            Source::Local(local) => Some(JobId::of_version(flow, local.version)),
+            Source::Remote(remote) => Some(remote.version.as_ref()?.id_in(flow)),
+        }
     }
 
     /// Returns true for a remote source that only its content identifies.
     pub(crate) fn is_timeless(&self) -> bool {
-        self.remote.as_ref().is_some_and(|remote| remote.is_timeless())
+        let version = self.remote().version.as_deref();
+        version.is_some_and(RemoteVersion::is_timeless)
     }
 
     /// Returns true if the job has done something at a partner that no other job may repeat.
     pub(crate) fn is_under_way(&self) -> bool {
-        self.has_sent() || self.received_as.is_some() || self.is_fetched
+        self.has_sent() || self.remote().received_as.is_some() || self.remote().is_fetched
     }
 
     /// Returns true if the partner has a result, or may have one.
@@ -275,14 +297,15 @@ impl FlowJob {
 
     /// Forgets the failures, for a person who wants further attempts.
     pub(crate) fn restart(&mut self) {
+        let is_uncertain = self.state == FlowJobState::Uncertain;
         if let Some(delivery) = &mut self.delivery {
-            delivery.may_repeat = self.state == FlowJobState::Uncertain;
+            delivery.may_repeat = is_uncertain;
         }
-        if self.is_forgotten {
+        match &mut self.source {
             // The results may be among the lost files, and the partner has the only copy then.
-            self.is_fetched = false;
-        } else {
-            self.is_checked |= self.state == FlowJobState::Uncertain;
+            Source::Remote(remote) if self.is_forgotten => remote.is_fetched = false,
+            Source::Remote(remote) => remote.is_checked |= is_uncertain,
+            Source::Local(local) => local.was_retried |= is_uncertain && !self.is_forgotten,
         }
         self.forget_failures();
     }

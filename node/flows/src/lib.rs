@@ -12,7 +12,7 @@
 //! | `announcement`, `moved_source`, `destination` | used markers; directories that have moved or vanished |
 //! | `health`, `last_listing`, `outage`, `refusal`, `decision` | open faults; a refused login; decisions of people |
 //! | `attempt`, `flow`, `failure`, `failed_attempt` | one attempt of a job; what all of them share; their failures |
-//! | `job`, `stored_job` | rows of jobs; the commits that change them, with their events |
+//! | `job`, `job_source`, `stored_job` | rows of jobs; their sources; the commits that change them, with their events |
 //! | `local_files` | changes of the tree |
 //! | `fetch`, `remote_source` | fetching |
 //! | `delivery`, `delivery_state`, `delivery_outcome` | delivering |
@@ -40,6 +40,7 @@ mod health;
 mod held;
 mod intake;
 mod job;
+mod job_source;
 mod last_listing;
 mod limits;
 mod local_files;

@@ -170,14 +170,13 @@ impl JobQueue {
 
     /// Counts the jobs, except those whose sources were withdrawn or replaced.
     pub(crate) fn owed(&self) -> OwedFiles {
-        let owed = self
-            .entries
-            .values()
-            .filter(|entry| (entry.source != Source::Gone || entry.has_sent) && !entry.job.is_fetched);
+        let owed = self.entries.values().filter(|entry| {
+            (entry.source != Source::Gone || entry.has_sent) && !entry.job.remote().is_fetched
+        });
         OwedFiles {
             count: owed.clone().count() as u64,
             oldest_at: owed
-                .map(|Entry { job, .. }| job.owed_since.unwrap_or(job.created_at))
+                .map(|Entry { job, .. }| job.local().owed_since.unwrap_or(job.created_at))
                 .min(),
         }
     }
@@ -203,7 +202,7 @@ impl JobQueue {
     /// Lets a job wait if its lane is not free, and returns true then. A failed job blocks no other.
     pub(crate) fn keep_in_lane(&mut self, id: JobId) -> bool {
         // A remote file must not wait for the retries of its predecessor: the partner may replace it meanwhile.
-        let precedes = |other: &Entry| other.job.state == FlowJobState::Waiting && other.job.version != 0;
+        let precedes = |other: &Entry| other.job.state == FlowJobState::Waiting && other.job.is_local();
         let is_behind = self.entry(id).is_some_and(|entry| {
             self.busy_lanes.contains(&entry.lane.0) || self.earlier(entry).any(precedes)
         });
@@ -235,7 +234,7 @@ impl JobQueue {
     /// Returns the last jobs for a path whose sources were there at the last look.
     pub(crate) fn present_at(&self, path: &str) -> Vec<JobId> {
         let lane = self.lane(self.hashes.hash_one(path)).rev();
-        lane.take_while(|entry| entry.source == Source::Present && entry.job.held_as.is_none())
+        lane.take_while(|entry| entry.source == Source::Present && entry.job.held_as().is_none())
             .map(|entry| entry.id)
             .collect()
     }
@@ -249,7 +248,7 @@ impl JobQueue {
             has_row,
             ..
         } = self.entry(id)?;
-        let is_elsewhere = job.moved_to.is_some() || job.held_as.is_some();
+        let is_elsewhere = job.moved_to.is_some() || job.held_as().is_some();
         (*source == Source::Present && !is_busy && !is_elsewhere).then_some((job, *has_row))
     }
 
@@ -313,7 +312,7 @@ impl JobQueue {
         }
         let has_sent = job.has_sent();
         job.delivery = None;
-        if job.held_as.is_some() {
+        if job.held_as().is_some() {
             self.pass_successors(&job);
         }
         self.put(Entry {
@@ -333,8 +332,8 @@ impl JobQueue {
     /// Lets a new job of a held version precede the stored jobs of the versions that have replaced it.
     fn pass_successors(&mut self, held: &FlowJob) {
         let is_successor = |other: &&Entry| {
-            other.job.held_as > held.held_as
-                || (other.job.held_as.is_none()
+            other.job.held_as() > held.held_as()
+                || (other.job.held_as().is_none()
                     && other.job.moved_to.is_none()
                     && other.source == Source::Present)
         };
@@ -360,7 +359,7 @@ impl JobQueue {
             return true;
         }
         // The bin may have a copy of a held version, which someone restores.
-        if found.held_as.is_none() && self.entry(id).is_some_and(|entry| entry.job.held_as.is_some()) {
+        if found.held_as().is_none() && self.entry(id).is_some_and(|entry| entry.job.held_as().is_some()) {
             return true;
         }
         let Some(mut entry) = self.remove(id) else {
@@ -368,13 +367,12 @@ impl JobQueue {
         };
         if entry.job.path != found.path {
             self.advance_lane(entry.lane.0);
-            entry.job.path.clone_from(&found.path);
             (entry.lane, entry.is_behind) = (
                 (self.hashes.hash_one(found.path.as_str()), self.next_order()),
                 false,
             );
         }
-        entry.job.held_as.clone_from(&found.held_as);
+        entry.job.copy_place(found);
         (entry.source, entry.was_found) = (Source::Present, entry.is_busy);
         if !entry.is_busy && entry.job.state == FlowJobState::Failed && entry.job.moved_to.take().is_some() {
             entry.job.restart();
@@ -472,20 +470,16 @@ impl JobQueue {
         self.advance_lane(entry.lane.0);
         match change {
             JobChange::Ended => return found,
-            JobChange::Stored(job) => {
+            JobChange::Stored(mut job) => {
                 (entry.has_row, entry.is_admitted, entry.has_sent) = (true, true, job.has_sent());
-                let FlowJob {
-                    order, path, held_as, ..
-                } = entry.job;
+                job.copy_place(&entry.job);
                 entry.job = FlowJob {
-                    order,
-                    path,
-                    held_as,
+                    order: entry.job.order,
                     delivery: None,
                     ..*job
                 };
             }
-            JobChange::Vanished if found.is_some() && entry.job.held_as.is_some() => {}
+            JobChange::Vanished if found.is_some() && entry.job.held_as().is_some() => {}
             JobChange::Vanished => {
                 entry.source = Source::Vanished;
                 self.vanished.push(id);

@@ -13,6 +13,7 @@ use crate::announcement::Announcement;
 use crate::failure::Interruption;
 use crate::forget::short;
 use crate::job::{DOUBTED_ROW, FlowJob, JOB_ROW, JobId, RemoteVersion, rows_of};
+use crate::job_source::{Remote, Source};
 use crate::limits::LISTING_MAX_COUNT;
 use crate::memory::{FlowRecord, Taken, inherited};
 use crate::plan::remote_path;
@@ -162,10 +163,13 @@ impl Search<'_> {
         let job = FlowJob {
             path: below,
             size: file.map_or(0, |file| file.size),
-            marker: marker_id,
-            has_invalid_name: file.is_none(),
+            source: Source::Remote(Remote {
+                version: remote.map(Box::new),
+                marker: marker_id,
+                has_invalid_name: file.is_none(),
+                ..Remote::default()
+            }),
             created_at: clock::now_ms(),
-            remote: remote.map(Box::new),
             cleared_loss,
             ..FlowJob::default()
         };
@@ -231,10 +235,13 @@ impl Search<'_> {
                         .is_none()
                 {
                     let job = FlowJob {
+                        source: Source::Remote(Remote {
+                            version: theirs.remote().version.clone(),
+                            ..Remote::default()
+                        }),
                         path: theirs.path,
                         size: theirs.size,
                         created_at: clock::now_ms(),
-                        remote: theirs.remote,
                         cleared_loss: theirs.cleared_loss,
                         ..FlowJob::default()
                     };

@@ -148,7 +148,7 @@ impl<'a> RemoteSource<'a> {
     /// Removes the marker that has announced the file. Returns false if it stays for another file.
     async fn remove_marker(&self, job: &FlowJob, is_repeated: bool) -> Result<bool, Interruption> {
         let plan = &self.flow.plan;
-        let Some((path, id)) = plan.marker_of(&self.path).zip(job.marker) else {
+        let Some((path, id)) = plan.marker_of(&self.path).zip(job.remote().marker) else {
             return Ok(true);
         };
         if plan

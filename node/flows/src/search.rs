@@ -17,6 +17,7 @@ use crate::flow::Flow;
 use crate::forget::short;
 use crate::held;
 use crate::job::{FlowJob, JobId, written_at};
+use crate::job_source::{Local, Source};
 use crate::limits::JOBS_MAX_COUNT;
 use crate::memory::{Relative, RowChange, Taken, inherited};
 use crate::status::SkippedFiles;
@@ -208,17 +209,20 @@ impl Flow<'_> {
         has_begun: bool,
     ) -> Result<bool, Interruption> {
         let file = self.file(view, &self.plan.source_path(&job.path))?;
-        Ok(file.is_some_and(|file| file.version == job.version)
-            && (has_begun || self.is_announced(view, (&job.path, job.version))?))
+        Ok(file.is_some_and(|file| file.version == job.local().version)
+            && (has_begun || self.is_announced(view, (&job.path, job.local().version))?))
     }
 
     pub(crate) fn local_candidate(&self, below: &str, file: &FileRow) -> Candidate {
         let job = FlowJob {
             path: below.to_owned(),
-            version: file.version,
+            source: Source::Local(Local {
+                version: file.version,
+                owed_since: Some(self.owed_since(file)),
+                ..Local::default()
+            }),
             size: file.size,
             created_at: clock::now_ms(),
-            owed_since: Some(self.owed_since(file)),
             cleared_loss: self.loss.cleared_by(file),
             ..FlowJob::default()
         };

@@ -145,7 +145,7 @@ impl FlowBoard {
                 created_at: job.created_at,
                 attempts: job.attempts,
                 next_attempt_at: job.retry_at,
-                held: job.held_as.is_some(),
+                held: job.held_as().is_some(),
                 step,
                 reason,
                 moved_to: job

@@ -106,7 +106,7 @@ pub(crate) fn message(source: &str, job: &FlowJob) -> Option<String> {
         }
         FlowJobState::Failed if reason == GIVEN_UP => "a user has decided that",
         FlowJobState::Failed => "remove the cause and retry the job, or give it up",
-        FlowJobState::Uncertain if step == "fetch" && job.checksums.is_none() => {
+        FlowJobState::Uncertain if step == "fetch" && job.remote().checksums.is_none() => {
             "ask the partner to send the file again, and give the job up"
         }
         FlowJobState::Uncertain if step == "fetch" => {
@@ -139,12 +139,12 @@ impl<'a> StoredJob<'a> {
             return Ok(None);
         }
         let mut job = match &stored {
-            // Only the queue follows renames.
-            Some(row) => FlowJob {
-                path: known.path,
-                held_as: known.held_as,
-                ..rows::decode(row)?
-            },
+            Some(row) => {
+                let mut job: FlowJob = rows::decode(row)?;
+                // Only the queue follows renames.
+                job.copy_place(&known);
+                job
+            }
             None => known,
         };
         job.delivery.iter_mut().for_each(|delivery| delivery.upgrade());
@@ -177,7 +177,7 @@ impl<'a> StoredJob<'a> {
                 name,
             )
         };
-        Ok(self.job.held_as.as_deref().map(find).transpose()?.flatten())
+        Ok(self.job.held_as().map(find).transpose()?.flatten())
     }
 
     pub(crate) fn has_row(&self) -> bool {
@@ -197,19 +197,18 @@ impl<'a> StoredJob<'a> {
 
     /// Returns the end of a job whose source stays at its path.
     pub(crate) fn taken(&self) -> Next {
-        let (checksums, remote) = (self.job.checksums.as_ref(), self.job.remote.as_ref());
+        let remote = self.job.remote();
+        let download = remote.checksums.as_ref().zip(remote.version.as_ref());
         Next::Taken(Taken {
-            content: checksums
-                .zip(remote)
-                .map(|(sums, remote)| (sums.short(), remote.modified_at)),
-            is_stored: self.job.is_fetched,
+            content: download.map(|(sums, version)| (sums.short(), version.modified_at)),
+            is_stored: remote.is_fetched,
             ..Taken::at(&self.source_path())
         })
     }
 
     /// Returns the download that the store holds for the job.
     pub(crate) fn held(&self) -> Result<Option<Arc<dyn StepContent>>, Interruption> {
-        let (flow, id) = (self.flow, self.job.received_as);
+        let (flow, id) = (self.flow, self.job.remote().received_as);
         let row = id.map(|id| flow.context.client.held(flow.key.association, id.into()));
         Ok(row
             .transpose()?
@@ -219,7 +218,7 @@ impl<'a> StoredJob<'a> {
 
     /// Releases that download. If this fails, the hourly cleaning does it after the end of the job.
     pub(crate) async fn release(&self) {
-        if let (Some(id), Ok(Some(_))) = (self.job.received_as, self.held()) {
+        if let (Some(id), Ok(Some(_))) = (self.job.remote().received_as, self.held()) {
             let _ = self
                 .flow
                 .context
@@ -245,10 +244,11 @@ impl<'a> StoredJob<'a> {
             return Ok(());
         }
         let view = flow.context.client.view();
+        let version = job.local().version;
         let is_present = flow
             .file(view.as_ref(), &self.source_path())?
-            .is_some_and(|file| file.version == job.version);
-        let marker = match job.marker.filter(|_| job.is_fetched) {
+            .is_some_and(|file| file.version == version);
+        let marker = match job.remote().marker.filter(|_| job.remote().is_fetched) {
             Some(marker) => Some(Announcement::new(
                 flow.key,
                 (&job.path, self.source_id()),
@@ -257,7 +257,7 @@ impl<'a> StoredJob<'a> {
             )),
             // Otherwise the marker at that path may belong to the next version.
             None if is_present => {
-                Announcement::find(view.as_ref(), (flow.key, &flow.plan), (&job.path, job.version))?
+                Announcement::find(view.as_ref(), (flow.key, &flow.plan), (&job.path, version))?
             }
             None => None,
         };
@@ -452,7 +452,7 @@ impl<'a> StoredJob<'a> {
     /// Returns the row at a path if it is the version of the job.
     pub(crate) fn source_at(&self, path: &TreePath) -> Result<Option<FileRow>, Interruption> {
         let file = self.flow.file(self.flow.context.client.view().as_ref(), path)?;
-        Ok(file.filter(|file| file.version == self.job.version))
+        Ok(file.filter(|file| file.version == self.job.local().version))
     }
 
     /// Ends the job with the event of a decision. Its source stays, and is not taken again.
@@ -461,8 +461,8 @@ impl<'a> StoredJob<'a> {
         // The partner sends a lost file again, perhaps with the same time.
         let is_lost = self.job.state == FlowJobState::Uncertain
             && !is_forgotten
-            && self.job.received_as.is_some()
-            && self.job.checksums.is_none();
+            && self.job.remote().received_as.is_some()
+            && self.job.remote().checksums.is_none();
         if self.job.state != FlowJobState::Failed {
             self.job.state = FlowJobState::Failed;
             self.job.failure = Some(("end".to_owned(), GIVEN_UP.to_owned()));
