@@ -9,6 +9,7 @@
 //! |---|---|
 //! | `settings`, `place` | settings and credentials of users, with their checks; the objects that they name |
 //! | `open_target`, `reader`, `trial` | a target ready for requests; reading archived files; the test for users |
+//! | `stores` | builds the clients of each kind of target |
 //! | `bucket` | S3, Azure and Google: HTTP client, lists, and the requests that `object_store` does not make |
 //! | `guarded` | the conditional requests that a bucket mirror needs |
 //! | `filesystem`, `sftp_client` | objects as files, in a directory or at an SFTP server |
@@ -38,6 +39,7 @@ mod settings;
 mod sftp_client;
 #[cfg(feature = "simulation")]
 mod simulated;
+mod stores;
 mod trial;
 mod upload_rate;
 

@@ -4,8 +4,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use filegrid_base::clock;
-use filegrid_base::rate_limit::RateLimit;
 use filegrid_outbound::Connector;
 use filegrid_store::ARCHIVE_DIRECTORY;
 use filegrid_tree::AssociationId;
@@ -17,15 +15,13 @@ use uuid::Uuid;
 
 use crate::admission::{Admission, AdmittingStore, passive_error};
 use crate::bucket::conditional::ConditionalStore;
-use crate::bucket::http_client::ObjectClient;
 use crate::bucket::{BucketStore, OwnRequests};
 use crate::error::TargetError;
-use crate::filesystem::{Directory, FileStore, FileSystem};
-use crate::ftp_client::FtpFiles;
 use crate::login_gate::LoginGate;
-use crate::partner::{FilePartner, FileServer, GatedPartner, ObjectPartner, Partner};
+use crate::partner::Partner;
 use crate::settings::{TargetCredentials, TargetKind, TargetSettings};
-use crate::sftp_client::{RemoteFiles, SeenHostKey, SftpConnection};
+use crate::sftp_client::SeenHostKey;
+use crate::stores::Stores;
 use crate::{GuardedBucket, INTERNAL_DIRECTORY};
 
 /// Smallest part of an upload. Stores require 5 MiB.
@@ -100,7 +96,8 @@ impl OpenTarget {
             None => prefix,
         };
         let gate = &context.gate;
-        let gated = |partner: Arc<dyn Partner>| GatedPartner::wrap(partner, gate);
+        #[cfg(feature = "simulation")]
+        let gated = |partner: Arc<dyn Partner>| crate::partner::GatedPartner::wrap(partner, gate);
         #[cfg(feature = "simulation")]
         if let Some(store) = crate::simulated::open(&settings, &prefix) {
             return Ok(Self {
@@ -120,39 +117,7 @@ impl OpenTarget {
                 simulated: Some(store),
             });
         }
-        let limit = settings
-            .max_bytes_per_second
-            .map(|limit| Arc::new(RateLimit::new(limit, clock::monotonic())));
-        let mut host_key = SeenHostKey::default();
-        let stores = match &settings.kind {
-            TargetKind::S3(_) | TargetKind::Azure(_) | TargetKind::Gcs(_) => {
-                let client = ObjectClient::new(context.connector.clone(), limit);
-                let mut stores = Stores::of_bucket(&settings, credentials, &prefix, &client)?;
-                stores.partner = gated(stores.partner);
-                stores
-            }
-            TargetKind::Sftp(target) => {
-                let connector = context.connector.clone();
-                let connection =
-                    SftpConnection::new(target.clone(), credentials.clone(), connector, gate.clone());
-                host_key = Arc::clone(&connection.seen);
-                let files = RemoteFiles {
-                    connection: Arc::new(connection),
-                    root: target.path.clone(),
-                    limit: limit.clone(),
-                };
-                Stores::of_files(files, &prefix, limit)
-            }
-            TargetKind::Ftp(target) => {
-                let password = credentials.password.clone().unwrap_or_default();
-                let files = FtpFiles::new(target.clone(), password, context.connector.clone(), gate.clone());
-                Stores::without_objects(Arc::new(FilePartner::new(files, prefix.as_ref(), limit)))
-            }
-            TargetKind::Directory(target) => {
-                let files = Directory::open(&target.path, context.directories, limit.clone())?;
-                Stores::of_files(files, &prefix, limit)
-            }
-        };
+        let stores = Stores::open(&settings, credentials, &prefix, context)?;
         #[cfg(feature = "simulation")]
         let stores = match crate::simulated::open_partner(&settings).map(gated) {
             Some(partner) => Stores { partner, ..stores },
@@ -170,7 +135,7 @@ impl OpenTarget {
             partner: Some(stores.partner),
             gate: gate.clone(),
             is_read_only: false,
-            host_key,
+            host_key: stores.host_key,
             #[cfg(feature = "simulation")]
             simulated: None,
             examinations: Arc::new(Semaphore::new(EXAMINED_MAX_COUNT)),
@@ -333,74 +298,6 @@ impl OpenTarget {
 pub(super) fn part_bytes(size: u64) -> u64 {
     let least = size.div_ceil(PARTS_MAX_COUNT).next_multiple_of(1 << 20);
     least.max(PART_MIN_BYTES)
-}
-
-/// Interfaces to the contents of a target.
-struct Stores {
-    objects: Arc<dyn ObjectStore>,
-    parts: Arc<dyn MultipartStore>,
-    bucket: Option<Arc<BucketStore>>,
-    conditional: Option<ConditionalStore>,
-    partner: Arc<dyn Partner>,
-}
-
-impl Stores {
-    fn of_files<F>(files: F, prefix: &Path, limit: Option<Arc<RateLimit>>) -> Self
-    where
-        F: FileSystem + FileServer + Clone,
-    {
-        let store = Arc::new(FileStore::new(files.clone(), prefix));
-        Self {
-            objects: store.clone(),
-            parts: store,
-            bucket: None,
-            conditional: None,
-            partner: Arc::new(FilePartner::new(files, prefix.as_ref(), limit)),
-        }
-    }
-
-    fn without_objects(partner: Arc<dyn Partner>) -> Self {
-        let refusal = TargetError::of_target("only flows can use an FTP server");
-        let store = Arc::new(AdmittingStore {
-            objects: Err(refusal.clone()),
-            parts: Err(refusal.clone()),
-            admission: Admission::Refused(refusal),
-        });
-        Self {
-            objects: store.clone(),
-            parts: store,
-            bucket: None,
-            conditional: None,
-            partner,
-        }
-    }
-
-    fn of_bucket(
-        settings: &TargetSettings,
-        credentials: &TargetCredentials,
-        prefix: &Path,
-        client: &ObjectClient,
-    ) -> Result<Self, TargetError> {
-        let open = |client| BucketStore::open(settings, credentials, prefix, client);
-        let (store, writer) = (open(client.clone())?, open(client.without_retries())?);
-        let sends_conditions =
-            !matches!(&settings.kind, TargetKind::S3(target) if !target.conditional_writes);
-        Ok(Self {
-            objects: store.clone(),
-            parts: store.clone(),
-            partner: Arc::new(ObjectPartner::new(
-                Arc::clone(&store),
-                Arc::clone(&writer),
-                sends_conditions,
-            )),
-            conditional: Some(ConditionalStore::new(
-                Arc::clone(&store),
-                writer,
-                sends_conditions,
-            )),
-            bucket: Some(store),
-        })
-    }
 }
 
 #[cfg(test)]
