@@ -83,19 +83,15 @@ fn with_crate_targets(text: &str) -> String {
             }
         }
     }
-    (unnamed + &added + text)
+    let filter = unnamed + &added + text;
+    // `filegrid_lifecycle` also stands for the modules of the crate `backups`.
+    let of_lifecycle = filter
         .split(',')
-        .map(with_backups)
-        .collect::<Vec<_>>()
-        .join(",")
-}
-
-/// Repeats a directive about `filegrid_lifecycle` for the modules that are in the crate `backups`.
-fn with_backups(directive: &str) -> String {
-    match directive.trim().strip_prefix("filegrid_lifecycle") {
-        Some(rest) => format!("{directive},filegrid_backups{rest}"),
-        None => directive.to_owned(),
-    }
+        .filter_map(|it| it.trim().strip_prefix("filegrid_lifecycle"));
+    of_lifecycle
+        .map(|rest| format!("filegrid_backups{rest},"))
+        .collect::<String>()
+        + &filter
 }
 
 /// Reports the cause of a failed run, whatever the filter of the log is, and returns the exit code.
@@ -181,6 +177,8 @@ mod tests {
     fn a_directive_with_the_crate_wins() {
         let filter = "filegrid_ftp=warn,filegrid::ftp=debug";
         assert_eq!(level(filter, "filegrid_ftp::session"), Some(Level::WARN));
+        let filter = "filegrid_backups=debug,filegrid_lifecycle=off";
+        assert_eq!(level(filter, "filegrid_backups::recovery"), Some(Level::DEBUG));
         assert_eq!(with_crate_targets(LOG_FILTER), LOG_FILTER);
     }
 }
