@@ -10,12 +10,18 @@ pub const PATH_MAX_BYTES: usize = 4096;
 /// Alignment of `O_DIRECT` for offset, length and memory: 4 KiB suits every disk in use.
 pub use filegrid_journal::BLOCK_BYTES;
 
-/// Largest buffer of one transfer: the four of an upload fill one huge page.
+/// Largest buffer of one transfer: a picture fits, and a disk gains little from longer writes.
 pub const TRANSFER_BUFFER_MAX_BYTES: usize = 512 << 10;
 
 const _: () = assert!(TRANSFER_BUFFER_MAX_BYTES.is_multiple_of(BLOCK_BYTES));
 
-/// Aligned memory that a thread keeps for reuse besides huge pages: a burst of small uploads.
+/// Smallest buffer that lies in the pool. Smaller ones are too many for its one lock.
+pub(crate) const POOLED_MIN_BYTES: usize = 32 << 10;
+/// Size of the pool. Only pages in use take memory, and further buffers get small pages.
+pub(crate) const POOL_MAX_BYTES: usize = 256 << 20;
+/// Shortest time between two releases of its unused pages. A new page costs as much as receiving its bytes.
+pub(crate) const POOL_RELEASE_INTERVAL: Duration = Duration::from_secs(10);
+/// Aligned memory outside of the pool that a thread keeps for reuse: a burst of small uploads.
 pub(crate) const SPARE_BUFFERS_MAX_BYTES: usize = 4 << 20;
 /// Maximum number of buffers kept for reuse: they are searched linearly.
 pub(crate) const SPARE_BUFFERS_MAX_COUNT: usize = 64;

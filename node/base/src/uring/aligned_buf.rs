@@ -8,11 +8,12 @@ use std::alloc::{Layout, alloc_zeroed, dealloc, handle_alloc_error};
 use std::cell::RefCell;
 use std::ops::{Deref, DerefMut};
 use std::ptr::NonNull;
+use std::sync::Arc;
 
-use super::huge_page::{PART_BYTES, PagePart};
-use crate::limits::{BLOCK_BYTES, SPARE_BUFFERS_MAX_BYTES, SPARE_BUFFERS_MAX_COUNT};
+use super::buffer_pool::{self, PoolPart};
+use crate::limits::{BLOCK_BYTES, POOLED_MIN_BYTES, SPARE_BUFFERS_MAX_BYTES, SPARE_BUFFERS_MAX_COUNT};
 
-/// Size from which memory is mapped directly.
+/// Size from which memory is mapped directly if the pool has no room.
 ///
 /// Untouched pages then cost nothing, and freed memory returns to the system at once instead of staying in
 /// the allocator.
@@ -20,8 +21,8 @@ const MAPPED_MIN_BYTES: usize = 64 << 10;
 
 /// Byte vector of fixed capacity, aligned to [`BLOCK_BYTES`]. All its memory is always initialised.
 ///
-/// Dropped memory is reused by the next buffer of the same capacity on its thread: fresh memory costs zeroing
-/// and a page fault every 4 KiB, more than receiving a small file.
+/// Dropped memory is reused, because fresh memory costs zeroing and a page fault every 4 KiB: more than receiving a
+/// small file. Large buffers return to the pool of the process, and small ones stay with their thread.
 pub struct AlignedBuf {
     memory: Memory,
     len: usize,
@@ -31,14 +32,53 @@ pub struct AlignedBuf {
 struct Memory {
     at: NonNull<u8>,
     capacity: usize,
-    /// Owner of the memory, if that lies in a huge page.
-    part: Option<PagePart>,
+    owner: Owner,
 }
 
-// SAFETY: it owns its memory as a `Vec<u8>` does; nothing is shared.
+/// Origin of memory, which decides how it is freed.
+enum Owner {
+    /// The allocator, or a mapping of its own.
+    System,
+    /// The pool.
+    Pool(PoolPart),
+    /// Memory that other buffers read too. Nobody changes it.
+    Shared(Arc<Memory>),
+}
+
+// SAFETY: it owns its memory as a `Vec<u8>` does, or shares it only for reading, as an `Arc<[u8]>` does.
 unsafe impl Send for Memory {}
+// SAFETY: a shared reference only reads.
+unsafe impl Sync for Memory {}
 
 impl Memory {
+    const NONE: Self = Self {
+        at: NonNull::dangling(),
+        capacity: 0,
+        owner: Owner::System,
+    };
+
+    fn new(capacity: usize) -> Self {
+        if capacity >= POOLED_MIN_BYTES
+            && let Some(part) = PoolPart::borrow(capacity)
+        {
+            return Self {
+                at: part.at(),
+                capacity,
+                owner: Owner::Pool(part),
+            };
+        }
+        let spare = SPARE.try_with(|spare| spare.borrow_mut().take(capacity));
+        spare.ok().flatten().unwrap_or_else(|| Self::fresh(capacity))
+    }
+
+    fn reading(shared: Arc<Self>) -> Self {
+        Self {
+            at: shared.at,
+            capacity: shared.capacity,
+            owner: Owner::Shared(shared),
+        }
+    }
+
     fn fresh(capacity: usize) -> Self {
         let layout = layout(capacity);
         let at = if capacity >= MAPPED_MIN_BYTES {
@@ -68,14 +108,14 @@ impl Memory {
         Self {
             at,
             capacity,
-            part: None,
+            owner: Owner::System,
         }
     }
 }
 
 impl Drop for Memory {
     fn drop(&mut self) {
-        if self.part.is_some() {
+        if !matches!(self.owner, Owner::System) {
             return;
         }
         let at = self.at.as_ptr();
@@ -113,7 +153,7 @@ impl Spare {
 
     /// Keeps memory for reuse. Frees the oldest if there is too much, since rare sizes would stay for ever.
     fn give(&mut self, memory: Memory) {
-        if memory.capacity > SPARE_BUFFERS_MAX_BYTES || memory.part.is_some() {
+        if memory.capacity > SPARE_BUFFERS_MAX_BYTES || !matches!(memory.owner, Owner::System) {
             return;
         }
         self.bytes += memory.capacity;
@@ -126,29 +166,50 @@ impl Spare {
 
 impl AlignedBuf {
     /// Creates an empty buffer for `capacity` bytes, rounded up to at least one whole block.
-    ///
-    /// The largest buffer of a transfer lies in a huge page.
     #[must_use]
     pub fn with_capacity(capacity: usize) -> Self {
-        if capacity == PART_BYTES
-            && let Some(part) = PagePart::borrow()
-        {
-            let (at, part) = (part.at(), Some(part));
-            let memory = Memory { at, capacity, part };
-            return Self { memory, len: 0 };
-        }
-        let capacity = capacity.max(1).next_multiple_of(BLOCK_BYTES);
-        let spare = SPARE.try_with(|spare| spare.borrow_mut().take(capacity));
         Self {
-            memory: spare.ok().flatten().unwrap_or_else(|| Memory::fresh(capacity)),
+            memory: Memory::new(capacity.max(1).next_multiple_of(BLOCK_BYTES)),
             len: 0,
         }
     }
 
-    /// Frees the memory that this thread keeps for reuse.
+    /// Frees the memory that this thread and the pool keep for reuse.
     pub fn free_spare() {
         SPARE.take();
-        PagePart::free_spare();
+        buffer_pool::release_unused();
+    }
+
+    /// Returns a second buffer that reads the same memory. A change of either buffer copies its bytes first.
+    #[must_use]
+    pub fn share(&mut self) -> Self {
+        let shared = match &self.memory.owner {
+            Owner::Shared(shared) => Arc::clone(shared),
+            Owner::System | Owner::Pool(_) => Arc::new(std::mem::replace(&mut self.memory, Memory::NONE)),
+        };
+        self.memory = Memory::reading(Arc::clone(&shared));
+        Self {
+            memory: Memory::reading(shared),
+            len: self.len,
+        }
+    }
+
+    /// Returns the blocks behind the bytes in use to the pool. A buffer outside of the pool keeps its capacity.
+    pub fn shrink_to_fit(&mut self) {
+        if let Owner::Pool(part) = &mut self.memory.owner {
+            self.memory.capacity = self.len.max(1).next_multiple_of(BLOCK_BYTES);
+            part.shrink(self.memory.capacity);
+        }
+    }
+
+    /// Returns the address of the memory for a change.
+    fn own_address(&mut self) -> *mut u8 {
+        if let Owner::Shared(_) = self.memory.owner {
+            let mut copy = Self::with_capacity(self.memory.capacity);
+            copy.append(self);
+            *self = copy;
+        }
+        self.memory.at.as_ptr()
     }
 
     /// Returns the number of bytes in use.
@@ -209,7 +270,7 @@ impl AlignedBuf {
     /// Returns all memory. Bytes that are not in use have any value.
     pub(crate) fn full_mut(&mut self) -> &mut [u8] {
         // SAFETY: the memory is ours, `capacity` bytes long and initialised since it was allocated.
-        unsafe { std::slice::from_raw_parts_mut(self.memory.at.as_ptr(), self.memory.capacity) }
+        unsafe { std::slice::from_raw_parts_mut(self.own_address(), self.memory.capacity) }
     }
 
     /// Returns the memory behind the bytes in use, for the caller to fill and [`AlignedBuf::advance`].
@@ -253,18 +314,13 @@ impl AsRef<[u8]> for AlignedBuf {
 impl DerefMut for AlignedBuf {
     fn deref_mut(&mut self) -> &mut [u8] {
         // SAFETY: as for `deref`, and the borrow is exclusive.
-        unsafe { std::slice::from_raw_parts_mut(self.memory.at.as_ptr(), self.len) }
+        unsafe { std::slice::from_raw_parts_mut(self.own_address(), self.len) }
     }
 }
 
 impl Drop for AlignedBuf {
     fn drop(&mut self) {
-        let none = Memory {
-            at: NonNull::dangling(),
-            capacity: 0,
-            part: None,
-        };
-        let memory = std::mem::replace(&mut self.memory, none);
+        let memory = std::mem::replace(&mut self.memory, Memory::NONE);
         // Fails while the thread ends; the memory is then freed.
         let _ = SPARE.try_with(|spare| spare.borrow_mut().give(memory));
     }
@@ -290,7 +346,7 @@ unsafe impl monoio::buf::IoBuf for AlignedBuf {
 // SAFETY: as above; the ring writes only into the bytes in use, and does not change their number.
 unsafe impl monoio::buf::IoBufMut for AlignedBuf {
     fn write_ptr(&mut self) -> *mut u8 {
-        self.memory.at.as_ptr()
+        self.own_address()
     }
 
     fn bytes_total(&mut self) -> usize {
@@ -303,4 +359,54 @@ unsafe impl monoio::buf::IoBufMut for AlignedBuf {
 fn layout(capacity: usize) -> Layout {
     // Only a capacity near `isize::MAX` fails, and all callers have limits far below.
     Layout::from_size_align(capacity, BLOCK_BYTES).unwrap_or(Layout::new::<[u8; BLOCK_BYTES]>())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn filled(byte: u8, capacity: usize) -> AlignedBuf {
+        let mut buffer = AlignedBuf::with_capacity(capacity);
+        buffer.append(&vec![byte; capacity]);
+        buffer
+    }
+
+    #[test]
+    fn buffers_do_not_overlap_whichever_thread_drops_or_shrinks_them() {
+        let mut buffers: Vec<(u8, AlignedBuf)> = Vec::new();
+        for number in 0..60_u8 {
+            let mut buffer = filled(number, (usize::from(number) * 37 % 130 + 1) * BLOCK_BYTES);
+            if number % 3 == 0 {
+                buffer.truncate(buffer.len() / 3);
+                buffer.shrink_to_fit();
+            }
+            assert!(buffer.as_ptr().addr().is_multiple_of(BLOCK_BYTES));
+            buffers.push((number, buffer));
+            if number % 4 == 3 {
+                let other = buffers.swap_remove(usize::from(number) * 7 % buffers.len());
+                std::thread::spawn(|| drop(other)).join().unwrap();
+            }
+        }
+        for (number, buffer) in buffers {
+            assert!(*buffer == *vec![number; buffer.len()]);
+        }
+    }
+
+    #[test]
+    fn a_shared_buffer_outlasts_changes_and_the_drop_of_the_other_one() {
+        for capacity in [BLOCK_BYTES, POOLED_MIN_BYTES] {
+            let mut first = filled(1, capacity);
+            let mut second = first.share();
+            let third = second.share();
+            assert_eq!(first.as_ptr(), third.as_ptr());
+            first[0] = 2;
+            assert_eq!(first[..2], [2, 1]);
+            second.clear();
+            second.shrink_to_fit();
+            second.append(b"other");
+            drop((first, second));
+            let _reusing = [3, 4, 5].map(|byte| filled(byte, capacity));
+            assert!(*third == *vec![1; capacity]);
+        }
+    }
 }

@@ -12,10 +12,12 @@
 
 mod aligned_buf;
 mod blocking_calls;
+mod buffer_pool;
 mod compute;
 mod driver;
 mod epoll;
 mod file;
+mod free_ranges;
 mod huge_page;
 mod listener;
 mod page_cache;
