@@ -1,33 +1,33 @@
-//! SHA-256 (FIPS 180-4) of up to sixteen contents at once, each in a lane of a vector.
+//! SHA-256 (FIPS 180-4) of up to sixteen contents at once, each in a lane of a vector or of a pipeline.
 //!
 //! This is a crate of its own so that every profile can optimise it fully.
 //!
-//! The code is our own, because the library `tape-sha256` takes over a minute to compile. It needs AVX-512, or AVX2 on
-//! a CPU without SHA instructions; other CPUs hash one content at a time.
+//! The code is our own, because the library `tape-sha256` takes over a minute to compile. It needs AVX-512, AVX2 or
+//! the SHA instructions of x86; other CPUs hash one content at a time.
 
 #![allow(unsafe_code, reason = "calls functions that need features of the CPU")]
 
 #[cfg(target_arch = "x86_64")]
+mod pair;
+#[cfg(target_arch = "x86_64")]
 mod x86;
 
-use std::array::from_fn;
-
-const LANES_MAX_COUNT: usize = 16;
 const BLOCK_BYTES: usize = 64;
 /// First 32 bits of the fractions of the square roots of the first primes (section 5.3.3).
 const INITIAL_STATE: [u32; 8] = root_fractions(2);
+/// First 32 bits of the fractions of the cube roots of the first primes (section 4.2.2).
+#[cfg(target_arch = "x86_64")]
+const ROUND_CONSTANTS: [u32; 64] = root_fractions(3);
 
 type Block = [u8; BLOCK_BYTES];
-/// One block of each lane.
-type Blocks<'b> = [&'b Block; LANES_MAX_COUNT];
-/// Eight words of each lane.
-type State = [[u32; LANES_MAX_COUNT]; 8];
 
-/// Compression function that this CPU can run.
+/// Hash function for several contents that this CPU can run.
 #[derive(Clone, Copy)]
 pub struct Kernel {
     lanes: usize,
-    compress: unsafe fn(&mut State, &Blocks<'_>),
+    /// Time of a group as a percentage of the time in which this CPU hashes its longest content alone.
+    cost_percent: usize,
+    hash_group: unsafe fn(&[&[u8]], &mut [[u8; 32]]),
 }
 
 impl Kernel {
@@ -45,7 +45,7 @@ impl Kernel {
     pub fn detect_narrow() -> Option<Self> {
         // Eight lanes do not outrun the SHA instructions.
         #[cfg(target_arch = "x86_64")]
-        return x86::avx2::kernel().filter(|_| !is_x86_feature_detected!("sha"));
+        return pair::kernel().or_else(x86::avx2::kernel);
         #[cfg(not(target_arch = "x86_64"))]
         None
     }
@@ -59,14 +59,8 @@ impl Kernel {
     /// Returns true if a group of contents keeps enough lanes busy to be faster than one after the other.
     #[must_use]
     pub fn is_faster_for(self, group: &[&[u8]]) -> bool {
-        #[cfg(target_arch = "x86_64")]
-        let has_instructions = is_x86_feature_detected!("sha");
-        #[cfg(not(target_arch = "x86_64"))]
-        let has_instructions = false;
-        // Number of contents that the CPU hashes alone in the time of one group.
-        let cost = if has_instructions { 9 } else { 4 };
         let lengths = || group.iter().map(|content| content.len());
-        lengths().sum::<usize>() > cost * lengths().max().unwrap_or(0)
+        100 * lengths().sum::<usize>() > self.cost_percent * lengths().max().unwrap_or(0)
     }
 
     /// Returns the SHA-256 of each content.
@@ -74,30 +68,10 @@ impl Kernel {
     pub fn hash(self, contents: &[&[u8]]) -> Vec<[u8; 32]> {
         let mut sums = vec![[0; 32]; contents.len()];
         for (group, sums) in contents.chunks(self.lanes).zip(sums.chunks_mut(self.lanes)) {
-            self.hash_group(group, sums);
+            // SAFETY: A kernel is created only on a CPU that has the features of its function.
+            unsafe { (self.hash_group)(group, sums) };
         }
         sums
-    }
-
-    fn hash_group(self, contents: &[&[u8]], sums: &mut [[u8; 32]]) {
-        let lanes: [_; LANES_MAX_COUNT] =
-            from_fn(|lane| Padded::new(contents.get(lane).copied().unwrap_or_default()));
-        let block_counts = || lanes.iter().map(|lane| lane.block_count);
-        let mut state = INITIAL_STATE.map(|word| [word; LANES_MAX_COUNT]);
-        let mut done = 0;
-        while let Some(end) = block_counts().filter(|count| *count > done).min() {
-            for index in done..end {
-                let blocks = from_fn(|lane| lanes[lane].block(index));
-                // SAFETY: A kernel is created only on a CPU that has the features of its function.
-                unsafe { (self.compress)(&mut state, &blocks) };
-            }
-            for (lane, sum) in sums.iter_mut().enumerate() {
-                if lanes[lane].block_count == end {
-                    sum.copy_from_slice(state.map(|words| words[lane].to_be_bytes()).as_flattened());
-                }
-            }
-            done = end;
-        }
     }
 }
 

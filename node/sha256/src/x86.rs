@@ -1,7 +1,36 @@
 //! Kernels for AVX-512 and AVX2.
 
-/// First 32 bits of the fractions of the cube roots of the first primes (section 4.2.2).
-const ROUND_CONSTANTS: [u32; 64] = crate::root_fractions(3);
+use std::array::from_fn;
+
+use crate::{Block, INITIAL_STATE, Padded};
+
+const LANES_MAX_COUNT: usize = 16;
+
+/// One block of each lane.
+type Blocks<'b> = [&'b Block; LANES_MAX_COUNT];
+/// Eight words of each lane.
+type State = [[u32; LANES_MAX_COUNT]; 8];
+
+/// Hashes contents by a function that adds one block to the state of each lane.
+fn hash_lanes(contents: &[&[u8]], sums: &mut [[u8; 32]], compress: impl Fn(&mut State, &Blocks<'_>)) {
+    let lanes: [_; LANES_MAX_COUNT] =
+        from_fn(|lane| Padded::new(contents.get(lane).copied().unwrap_or_default()));
+    let block_counts = || lanes.iter().map(|lane| lane.block_count);
+    let mut state = INITIAL_STATE.map(|word| [word; LANES_MAX_COUNT]);
+    let mut done = 0;
+    while let Some(end) = block_counts().filter(|count| *count > done).min() {
+        for index in done..end {
+            let blocks = from_fn(|lane| lanes[lane].block(index));
+            compress(&mut state, &blocks);
+        }
+        for (lane, sum) in sums.iter_mut().enumerate() {
+            if lanes[lane].block_count == end {
+                sum.copy_from_slice(state.map(|words| words[lane].to_be_bytes()).as_flattened());
+            }
+        }
+        done = end;
+    }
+}
 
 /// Rotates each word to the right. For AVX-512 the compiler turns this into one instruction.
 macro_rules! rotate {
@@ -17,7 +46,8 @@ macro_rules! kernel {
     ($feature:tt) => {
         use std::mem::transmute;
 
-        use crate::{Blocks, Kernel, State};
+        use super::{Blocks, State, hash_lanes};
+        use crate::{Kernel, ROUND_CONSTANTS};
 
         const LANES: usize = size_of::<Vector>() / 4;
 
@@ -25,8 +55,18 @@ macro_rules! kernel {
         pub(crate) fn kernel() -> Option<Kernel> {
             is_x86_feature_detected!($feature).then_some(Kernel {
                 lanes: LANES,
-                compress,
+                cost_percent: if is_x86_feature_detected!("sha") {
+                    900
+                } else {
+                    400
+                },
+                hash_group,
             })
+        }
+
+        #[target_feature(enable = $feature)]
+        fn hash_group(contents: &[&[u8]], sums: &mut [[u8; 32]]) {
+            hash_lanes(contents, sums, |state, blocks| compress(state, blocks));
         }
 
         /// Adds one block to the state of each lane (section 6.2.2).
@@ -38,7 +78,7 @@ macro_rules! kernel {
             for (vector, words) in working.iter_mut().zip(&*state) {
                 *vector = from_words(words.as_chunks().0[0]);
             }
-            for (round, constant) in super::ROUND_CONSTANTS.iter().enumerate() {
+            for (round, constant) in ROUND_CONSTANTS.iter().enumerate() {
                 // The schedule is a ring with the last sixteen words.
                 if round >= 16 {
                     let (x, y) = (schedule[(round - 15) % 16], schedule[(round - 2) % 16]);
@@ -164,7 +204,10 @@ mod tests {
             .enumerate()
             .map(|(start, length)| &bytes[start..][..length])
             .collect();
-        for kernel in [avx512::kernel(), avx2::kernel()].into_iter().flatten() {
+        for kernel in [avx512::kernel(), avx2::kernel(), crate::pair::kernel()]
+            .into_iter()
+            .flatten()
+        {
             for contents in (0..kernel.lanes()).map(|skipped| &contents[skipped..]) {
                 let sums = kernel.hash(contents);
                 assert_eq!(sums.len(), contents.len());

@@ -2,7 +2,7 @@
 //!
 //! On an Intel Xeon with AVX-512 and without SHA instructions, files of similar length take about a quarter of the CPU
 //! time that they need one after the other. Files up to 8 KiB never use AVX-512: on that Xeon it slows down the rest of
-//! each request by more than it saves.
+//! each request by more than it saves. With SHA instructions, files that are too few for AVX-512 are hashed in pairs.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, LazyLock};
@@ -18,7 +18,7 @@ use crate::{Store, sha256_of};
 
 /// Kernel of this CPU, if it has one that works.
 static KERNEL: LazyLock<Option<Kernel>> = LazyLock::new(|| tested(Kernel::detect()?));
-/// Kernel for the shortest files. Hashing is too little of their work to justify AVX-512.
+/// Kernel for few files, and for the shortest ones: hashing is too little of their work to justify AVX-512.
 static NARROW_KERNEL: LazyLock<Option<Kernel>> = LazyLock::new(|| tested(Kernel::detect_narrow()?));
 
 fn tested(kernel: Kernel) -> Option<Kernel> {
@@ -89,17 +89,13 @@ fn hash_batch(mut batch: Vec<Unhashed>) {
     // All lanes take as long as the longest content.
     batch.sort_by_key(|(bytes, _)| bytes.len());
     while let Some((first, _)) = batch.first() {
-        let kernel = if first.len() <= CHECKSUM_ON_SHARD_MAX_BYTES {
-            *NARROW_KERNEL
-        } else {
-            *KERNEL
+        let wide = KERNEL.filter(|_| first.len() > CHECKSUM_ON_SHARD_MAX_BYTES);
+        let hash_by = |kernel: Kernel| {
+            let group = Vec::from_iter(batch.iter().take(kernel.lanes()).map(|(bytes, _)| &**bytes));
+            kernel.is_faster_for(&group).then(|| kernel.hash(&group))
         };
-        let lanes = kernel.map_or(1, Kernel::lanes);
-        let group: Vec<&[u8]> = batch.iter().take(lanes).map(|(bytes, _)| &**bytes).collect();
-        let sums = match kernel.filter(|kernel| kernel.is_faster_for(&group)) {
-            Some(kernel) => kernel.hash(&group),
-            None => vec![sha256_of(first)],
-        };
+        let sums = wide.into_iter().chain(*NARROW_KERNEL).find_map(hash_by);
+        let sums = sums.unwrap_or_else(|| vec![sha256_of(first)]);
         for ((bytes, reply), sum) in batch.drain(..sums.len()).zip(sums) {
             // The upload then has the last reference, and frees the memory on its own thread.
             drop(bytes);
@@ -140,6 +136,7 @@ mod tests {
             16
         ));
         assert_eq!(KERNEL.is_some(), Kernel::detect().is_some());
+        assert_eq!(NARROW_KERNEL.is_some(), Kernel::detect_narrow().is_some());
     }
 
     #[test]
