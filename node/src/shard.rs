@@ -16,7 +16,7 @@ use filegrid_cluster::metadata::MetadataClient;
 use filegrid_cluster::shipping::LogShipper;
 use filegrid_ftp::FtpHandoff;
 use filegrid_net::Handoff;
-use filegrid_sftp::SessionStart;
+use filegrid_sftp::SeatedSession;
 use filegrid_store::disk::Disk;
 use filegrid_store::log::Position;
 use filegrid_store::{Committer, CommitterOptions, CommitterRequest, Spawn, Store, log_directory};
@@ -41,7 +41,7 @@ pub(crate) struct ShardParts {
     /// Connections from other shards.
     pub clients: ShardMailboxes,
     /// New SFTP and SCP sessions.
-    pub ssh_sessions: Mailbox<SessionStart>,
+    pub ssh_sessions: Mailbox<SeatedSession>,
 }
 
 /// Connections that other shards of the process pass to this one.

@@ -55,5 +55,5 @@ pub use filegrid_base::ssh_packets::{field_reader, packet_reader};
 
 pub use self::host_keys::HostKeys;
 pub use self::server::{Server, ServerParts, SftpSettings};
-pub use self::service::{SessionQueues, SessionStart, SftpService};
+pub use self::service::{SeatedSession, SessionQueues, SftpService};
 pub use self::unix_socket::{Hello, connect};

@@ -120,3 +120,6 @@ pub(crate) const SCP_ALTERNATIVES_MAX_COUNT: usize = 1000;
 pub(crate) const CHECKSUM_PATHS_MAX_COUNT: usize = 1000;
 
 const _: () = assert!(SFTP_DATA_MAX_BYTES + 64 < SFTP_PACKET_MAX_BYTES);
+
+/// Sessions that the shard of a committer may have more than another shard, and still get the next one.
+pub(crate) const SESSIONS_SURPLUS_MAX_COUNT: usize = 1;

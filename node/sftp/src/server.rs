@@ -197,7 +197,7 @@ impl Server {
     pub fn start(parts: ServerParts, socket: Option<OwnedFd>) -> Result<Self, String> {
         let start = |name: &str| RuntimeThread::start(name, async |mut signal| signal.stopped().await);
         let acceptor = start("ssh")?;
-        let threads = (0..parts.shards.shards.len().max(1)).map(|number| start(&format!("ssh-{number}")));
+        let threads = (0..parts.shards.shards_count().max(1)).map(|number| start(&format!("ssh-{number}")));
         let threads = threads.collect::<Result<Vec<_>, _>>()?;
         let (listener, local) = {
             let _entered = acceptor.runtime().enter();

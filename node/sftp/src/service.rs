@@ -10,12 +10,14 @@ use filegrid_base::mailbox::{Mailbox, Sender};
 use filegrid_base::uring;
 use filegrid_files::{Gate, log_of};
 use filegrid_net::Drain;
+use futures::FutureExt as _;
 
 use super::checksum_command::ChecksumCommand;
 use super::flow_control::{Flow, Outlet};
 use super::queued_request::RequestReceiver;
 use super::scp::command::Scp;
 use super::session;
+use crate::limits::SESSIONS_SURPLUS_MAX_COUNT;
 
 /// Protocol of a session.
 pub(super) enum SessionProtocol {
@@ -36,7 +38,7 @@ pub(super) struct Client {
 }
 
 /// A new session on its way to its shard.
-pub struct SessionStart {
+pub(super) struct SessionStart {
     pub(super) speaks: SessionProtocol,
     pub(super) client: Client,
     pub(super) requests: RequestReceiver,
@@ -44,21 +46,62 @@ pub struct SessionStart {
     pub(super) flow: Arc<Flow>,
 }
 
+/// A new session, which counts as one of its shard until this is dropped.
+pub struct SeatedSession {
+    start: SessionStart,
+    seat: Arc<()>,
+}
+
 /// Queues by which sessions reach the shards of a node.
 pub struct SessionQueues {
-    /// Queue of each shard.
-    pub shards: Vec<Sender<SessionStart>>,
-    /// Number of logs, which determines the shard of an association.
-    pub logs: u8,
+    /// Queue of each shard, and a value to which each session of the shard has a reference.
+    shards: Vec<(Sender<SeatedSession>, Arc<()>)>,
+    /// Number of logs, which determines the shard that commits the changes of an association.
+    logs: u8,
 }
 
 impl SessionQueues {
-    /// Sends a session to the shard of its association. Returns false if that has stopped.
+    /// Combines the queues of the shards of a node with so many logs.
+    #[must_use]
+    pub fn new(shards: Vec<Sender<SeatedSession>>, logs: u8) -> Self {
+        let shards = shards.into_iter().map(|queue| (queue, Arc::default())).collect();
+        Self { shards, logs }
+    }
+
+    pub(super) fn shards_count(&self) -> usize {
+        self.shards.len()
+    }
+
+    /// Sends a session to a shard. Returns false if that has stopped.
     pub(super) fn send(&self, start: SessionStart) -> bool {
         let log = usize::from(log_of(start.client.account.association, self.logs));
-        let shard = self.shards.get(log % self.shards.len().max(1));
-        shard.is_some_and(|shard| shard.send(start).is_ok())
+        let counts = Vec::from_iter(self.shards.iter().map(|(_, seats)| Arc::strong_count(seats)));
+        let shard = self.shards.get(choose_shard(&counts, log % counts.len().max(1)));
+        shard.is_some_and(|(queue, seats)| {
+            queue
+                .send(SeatedSession {
+                    start,
+                    seat: Arc::clone(seats),
+                })
+                .is_ok()
+        })
     }
+}
+
+/// Returns the shard for a new session, from the numbers of sessions that the shards have.
+///
+/// On the shard of its committer, a change needs no message between threads. A session cannot move later, and the load
+/// at its login says nothing: many senders log in before any of them sends.
+fn choose_shard(counts: &[usize], committer: usize) -> usize {
+    let cost = |shard: &usize| {
+        let count = counts.get(*shard).copied().unwrap_or(0);
+        if *shard == committer {
+            (count, 0)
+        } else {
+            (count + SESSIONS_SURPLUS_MAX_COUNT, 1)
+        }
+    };
+    (0..counts.len()).min_by_key(cost).unwrap_or(committer)
 }
 
 /// State that the SFTP and SCP sessions of a shard share.
@@ -79,11 +122,28 @@ impl SftpService {
     }
 
     /// Starts a task that serves arriving sessions until all senders are dropped.
-    pub fn spawn(self: Rc<Self>, mut starts: Mailbox<SessionStart>) {
+    pub fn spawn(self: Rc<Self>, mut starts: Mailbox<SeatedSession>) {
         uring::spawn(async move {
-            while let Some(start) = starts.next().await {
-                uring::spawn(session::serve(Rc::clone(&self), start));
+            while let Some(SeatedSession { start, seat }) = starts.next().await {
+                uring::spawn(session::serve(Rc::clone(&self), start).map(move |()| drop(seat)));
             }
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn few_sessions_stay_with_their_committer_and_many_spread_evenly() {
+        let mut counts = [0; 8];
+        for number in 1..=64 {
+            counts[choose_shard(&counts, 5)] += 1;
+            if number == 2 {
+                assert_eq!(counts, [0, 0, 0, 0, 0, 2, 0, 0]);
+            }
+        }
+        assert!(counts.iter().all(|count| (7..=9).contains(count)), "{counts:?}");
     }
 }

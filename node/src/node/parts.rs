@@ -350,7 +350,7 @@ fn create_queues(
     let queues = NodeQueues {
         http: Arc::new(http),
         ftp: Arc::new(ftp),
-        ssh: Arc::new(SessionQueues { shards: ssh, logs }),
+        ssh: Arc::new(SessionQueues::new(ssh, logs)),
         relay: Arc::new(relay),
     };
     (queues, shards)

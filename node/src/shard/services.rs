@@ -17,7 +17,7 @@ use filegrid_ftp::{FtpService, Sessions, relayed_sessions};
 use filegrid_http::exchange;
 use filegrid_http::relay::{MoveHandler, RelayServer};
 use filegrid_net::{Acceptor, Drain, HandshakeLimiter, TimeoutSweeper, Timeouts};
-use filegrid_sftp::{SessionStart, SftpService};
+use filegrid_sftp::{SeatedSession, SftpService};
 use filegrid_store::Store;
 
 use super::ShardMailboxes;
@@ -41,7 +41,7 @@ impl Services {
         context: &NodeContext,
         shard: u8,
         store: &Store,
-        ssh_sessions: Mailbox<SessionStart>,
+        ssh_sessions: Mailbox<SeatedSession>,
     ) -> Self {
         let config = &context.config;
         let links = NodeConnectionPool::new(
