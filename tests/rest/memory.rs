@@ -67,14 +67,39 @@ fn slow_uploads_of_a_gib_keep_the_smallest_buffers() {
 #[test]
 fn the_buffers_of_a_fast_upload_do_not_grow_with_its_file() {
     let (server, piece) = (Server::start(), random_bytes(1 << 20, 2));
-    let mut upload = begin_upload(&server, 32 * piece.len());
-    for _ in 0..32 {
+    let mut upload = begin_upload(&server, 64 * piece.len());
+    for _ in 0..64 {
         upload.send(&piece);
         let bytes = poll_for(|| server.buffer_bytes(), |bytes| *bytes > 0);
-        assert!(bytes <= (512 << 10) + INLINE_BYTES, "{bytes} bytes of buffers");
+        // One buffer is filled, and 28 of those in the queue are charged.
+        assert!(
+            bytes <= 29 * (512 << 10) + INLINE_BYTES,
+            "{bytes} bytes of buffers"
+        );
     }
     upload.send(FORM_END);
     assert_eq!(upload.reply("POST").status, 200);
+}
+
+#[test]
+fn the_file_of_a_short_form_stays_in_its_charged_receive_buffer() {
+    const COPIED: &str = "filegrid_payload_copied_bytes_total";
+    let server = Server::start();
+    for length in [20_000, 65_536, 300_000, 500_000] {
+        let bytes = random_bytes(length, 4);
+        let before = server.metric(COPIED);
+        let mut upload = begin_upload(&server, length);
+        upload.send(&bytes[..length / 2]);
+        poll_for(
+            || server.buffer_bytes(),
+            |charged| (length..length + 9000).contains(charged),
+        );
+        upload.send(&[&bytes[length / 2..], FORM_END].concat());
+        assert_eq!(upload.reply("POST").status, 200);
+        assert!(server.get("/file").body == bytes);
+        assert!(server.metric(COPIED) - before < 1.0, "{length} bytes");
+        poll_eq!(server.buffer_bytes(), 0);
+    }
 }
 
 #[test]

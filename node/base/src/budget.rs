@@ -74,7 +74,13 @@ impl Share {
 
     /// Returns all bytes to the budget.
     pub fn clear(&mut self) {
-        let bytes = std::mem::take(&mut self.bytes);
+        self.shrink_to(0);
+    }
+
+    /// Returns all but `kept` bytes to the budget.
+    pub fn shrink_to(&mut self, kept: usize) {
+        let bytes = self.bytes.saturating_sub(kept);
+        self.bytes -= bytes;
         if bytes == 0 {
             return;
         }

@@ -92,6 +92,15 @@ pub struct ReceivedFile {
 }
 
 impl UserFiles {
+    /// Starts the blob of an upload, or continues it behind its `last` extent.
+    pub(crate) async fn blob_writer(&self, last: Option<&Extent>) -> Result<BlobWriter, Error> {
+        let writer = match last {
+            Some(last) => self.store().continue_blob(self.association(), last).await?,
+            None => self.store().blob_writer(self.association()).await?,
+        };
+        Ok(writer.for_upload(self.buffer_memory()))
+    }
+
     /// Receives a file until it ends, its source fails, or the user has no room for more.
     ///
     /// The file has `length` bytes already.
@@ -132,10 +141,10 @@ pub(crate) async fn receive(
         Filled::Full if is_first => store.logged_max_bytes(files.association()),
         Filled::Full | Filled::Ended | Filled::Broken(_) => INLINE_MAX_BYTES,
     };
-    // One more block shows if the file ends at the limit.
-    for capacity in [MIDDLE_BYTES, logged_max_bytes + BLOCK_BYTES] {
-        if matches!(filled, Filled::Full) && capacity > buffer.capacity() && memory.fit(capacity) == capacity
-        {
+    if matches!(filled, Filled::Full) {
+        // One more block shows if the file ends at the limit.
+        let capacity = memory.fit(logged_max_bytes + BLOCK_BYTES);
+        if capacity > buffer.capacity() {
             let mut larger = AlignedBuf::with_capacity(capacity);
             larger.append(&buffer);
             buffer = larger;
@@ -148,8 +157,8 @@ pub(crate) async fn receive(
         Filled::Broken(_) => buffer.len() <= INLINE_MAX_BYTES,
     };
     if is_logged {
-        let bytes = if buffer.len() > INLINE_MAX_BYTES {
-            memory.share(buffer)
+        let bytes = if buffer.len() > BUFFER_MIN_BYTES {
+            memory.share_filled(buffer)
         } else {
             let copy = Bytes::copy_from_slice(&buffer);
             drop(buffer);
@@ -160,7 +169,7 @@ pub(crate) async fn receive(
             broken: filled.broken(),
         });
     }
-    let mut writer = store.blob_writer(files.association()).await?;
+    let mut writer = files.blob_writer(None).await?;
     if !is_first {
         writer.forgo_checksum();
     }

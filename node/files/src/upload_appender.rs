@@ -14,8 +14,8 @@ use filegrid_base::limits::{BLOCK_BYTES, TRANSFER_BUFFER_MAX_BYTES};
 use filegrid_base::uring::AlignedBuf;
 use filegrid_base::{clock, metrics};
 use filegrid_store::limits::{FILE_EXTENTS_MAX_COUNT, INLINE_MAX_BYTES};
-use filegrid_store::{BlobWriter, OpenUpload, Store};
-use filegrid_tree::{AssociationId, Extent, FileContent};
+use filegrid_store::{BlobWriter, OpenUpload};
+use filegrid_tree::{Extent, FileContent};
 
 use super::read_ahead::Ahead;
 use super::receive_file::{SLOW_AFTER, Source, StoredFile, content_of_extents};
@@ -40,8 +40,7 @@ pub(super) enum Received {
 
 /// Appends the bytes of one request to an upload.
 pub(super) struct UploadAppender<'a> {
-    store: &'a Store,
-    association: AssociationId,
+    files: &'a UserFiles,
     /// The upload before the request; `None` for a new one.
     before: Option<&'a OpenUpload>,
     /// Number of its extents that stay as they are. The others are in the log.
@@ -66,8 +65,7 @@ impl<'a> UploadAppender<'a> {
         });
         let remaining = announced.unwrap_or(u64::MAX);
         Self {
-            store: files.store(),
-            association: files.association(),
+            files,
             before,
             // An extent is added for each blob file that could not be continued. In the end all are copied into one.
             kept: if kept < FILE_EXTENTS_MAX_COUNT / 2 {
@@ -204,10 +202,7 @@ impl<'a> UploadAppender<'a> {
 
     /// Opens the blob file, and copies to it what the log has of the upload.
     async fn open_writer(&mut self) -> Result<BlobWriter, Error> {
-        let mut writer = match self.kept_extents().last() {
-            Some(last) => self.store.continue_blob(self.association, last).await?,
-            None => self.store.blob_writer(self.association).await?,
-        };
+        let mut writer = self.files.blob_writer(self.kept_extents().last()).await?;
         let logged = self.logged_bytes();
         if self.remaining < u64::MAX {
             writer.announce((logged + self.buffer.len() as u64).saturating_add(self.remaining));
@@ -312,7 +307,7 @@ impl<'a> UploadAppender<'a> {
 
     /// Returns the content of some extents followed by bytes that go to the log.
     async fn append_to_log(&self, extents: &[Extent], bytes: Vec<u8>) -> Result<StoredFile, Error> {
-        let mut stored = StoredFile::small(self.store, bytes.into()).await?;
+        let mut stored = StoredFile::small(self.files.store(), bytes.into()).await?;
         if !extents.is_empty() {
             stored.content = content_of_extents([extents, &stored.content.extents].concat());
         }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use filegrid_base::error::Error;
 use filegrid_store::limits::INLINE_MAX_BYTES;
 use filegrid_store::{
@@ -101,7 +102,6 @@ impl UploadBatch {
     ///
     /// If the log is full or fails.
     pub async fn add_small(&mut self, bytes: Vec<u8>) -> Result<FileContent, Error> {
-        let (store, association) = (self.files.store(), self.files.association());
         let length = bytes.len();
         let (has_memory, bytes) = if length > INLINE_MAX_BYTES {
             // The budget of requests would hold only a few pictures.
@@ -113,17 +113,32 @@ impl UploadBatch {
                 bytes.into(),
             )
         };
+        self.add_logged(bytes, has_memory).await
+    }
+
+    /// Works like [`UploadBatch::add_small`] for bytes that [`BufferMemory`](crate::BufferMemory) has charged.
+    ///
+    /// # Errors
+    ///
+    /// If the log is full or fails.
+    pub async fn add_charged(&mut self, bytes: Bytes) -> Result<FileContent, Error> {
+        self.add_logged(bytes, true).await
+    }
+
+    async fn add_logged(&mut self, bytes: Bytes, has_memory: bool) -> Result<FileContent, Error> {
+        let store = self.files.store();
         let (content, blob) = store.small_content(bytes)?;
         let Some(blob) = blob else {
             return Ok(content);
         };
-        self.inline_bytes += length;
+        self.inline_bytes += blob.bytes().len();
         self.unhashed
-            .push((blob.id, store.begin_sha256(blob.bytes.clone())));
+            .push((blob.id, store.begin_sha256(blob.bytes().clone())));
         self.inline_blobs.push(blob);
         if self.inline_bytes > UPLOAD_INLINE_BLOBS_MAX_BYTES || !has_memory {
             for blob in std::mem::take(&mut self.inline_blobs) {
-                self.staged.push(store.stage(association, blob).await?);
+                self.staged
+                    .push(store.stage(self.files.association(), blob).await?);
             }
             self.wait_for_sums().await;
             self.inline_bytes = 0;
@@ -144,7 +159,7 @@ impl UploadBatch {
     ///
     /// If the disk fails.
     pub async fn blob_writer(&self) -> Result<BlobWriter, Error> {
-        Ok(self.files.store().blob_writer(self.files.association()).await?)
+        self.files.blob_writer(None).await
     }
 
     /// Completes a large blob, and adds its content.

@@ -1,8 +1,7 @@
 //! Files of large blobs, written with direct I/O.
 //!
-//! A large upload has four buffers of 512 KiB in one huge page, so that it receives while the disk writes. The disk
-//! gets each write as one piece of memory, which a virtual disk writes up to twice as fast. A deeper queue is slower,
-//! and huge pages do nothing for the batches of the log.
+//! An upload receives while the disk writes and another thread hashes its earlier buffers. A fast one may queue up to
+//! 16 MiB, and is flushed while it arrives, because a disk with a cache would otherwise leave all its work to the end.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -12,7 +11,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use filegrid_base::limits::BLOCK_BYTES;
+use filegrid_base::limits::{BLOCK_BYTES, TRANSFER_BUFFER_MAX_BYTES};
 use filegrid_base::uring::AlignedBuf;
 use filegrid_tree::{BlobId, Extent, FileContent};
 use futures::FutureExt as _;
@@ -23,15 +22,19 @@ use super::pins::{AllPins, PinSet};
 use super::{ReturnableSpace, Shared, StoreError, content_of};
 use crate::blob_directories::DirectoryKey;
 use crate::disk::{Disk, DiskFile, OpenHow};
-use crate::limits::{BLOB_ALLOCATE_MAX_BYTES, BLOB_ALLOCATE_MIN_BYTES};
+use crate::limits::{
+    BLOB_ALLOCATE_MAX_BYTES, BLOB_ALLOCATE_MIN_BYTES, BLOB_FLUSH_BYTES, BLOB_QUEUE_MAX_COUNT,
+    BLOB_QUEUE_MIN_COUNT,
+};
 
-/// Buffers of a blob that may be written or hashed while the next one is filled.
-///
-/// With that one, an upload has four buffers.
-const BUFFERS_BEHIND_MAX_COUNT: usize = 3;
+/// A write or a flush that has begun. One that has failed is kept, so that the blob can never be synced.
+type Started = MaybeDone<LocalBoxFuture<'static, io::Result<()>>>;
 
-/// A write that has begun, with its buffer.
-type StartedWrite = MaybeDone<LocalBoxFuture<'static, (io::Result<()>, AlignedBuf)>>;
+/// Memory for the buffers of an upload that queue beyond the few that it may always have.
+pub trait QueueMemory {
+    /// Charges so many bytes in all. Returns false, and keeps the charge, if the budget has no room for more.
+    fn resize(&mut self, bytes: usize) -> bool;
+}
 
 /// Returns the path of a blob, `blobs/ab/cd/<id>`.
 ///
@@ -102,10 +105,18 @@ pub struct BlobWriter {
     /// Number of its log, until the name of the file is durable.
     unsynced_name: Option<u8>,
     sum: crc32fast::Hasher,
-    /// Takes the buffers after their writes; `None` if the SHA-256 would be of no use.
+    /// Reads the buffers while the disk does; `None` if the SHA-256 would be of no use.
     hasher: Option<BlobHasher>,
     /// Writes that are not known to have succeeded, oldest first.
-    writes: VecDeque<StartedWrite>,
+    writes: VecDeque<Started>,
+    /// `None` unless the writer serves an upload.
+    queue_memory: Option<Box<dyn QueueMemory>>,
+    /// Flush beside the writes that is not known to have succeeded.
+    early_flush: Option<Started>,
+    /// Bytes that were written since the last flush began.
+    unflushed_bytes: u64,
+    /// Number of such bytes from which the next early flush begins.
+    flush_bytes: u64,
     pin: PinSet,
 }
 
@@ -187,7 +198,38 @@ impl BlobWriter {
             sum: crc32fast::Hasher::new(),
             hasher: None,
             writes: VecDeque::new(),
+            queue_memory: None,
+            early_flush: None,
+            unflushed_bytes: 0,
+            flush_bytes: u64::MAX,
             pin,
+        }
+    }
+
+    /// Lets the writer queue more buffers, and flush while bytes arrive.
+    ///
+    /// The caller must call [`BlobWriter::settle`] when its source pauses. Otherwise the memory would stay charged,
+    /// and a flush that nobody polls would look like a stalled disk.
+    #[must_use]
+    pub fn for_upload(mut self, memory: impl QueueMemory + 'static) -> Self {
+        self.queue_memory = Some(Box::new(memory));
+        self.flush_bytes = BLOB_FLUSH_BYTES;
+        self
+    }
+
+    /// Works like [`BlobWriter::for_upload`] for the small blobs of a simulation, which has no memory budget.
+    #[cfg(any(test, feature = "simulation"))]
+    #[must_use]
+    pub fn for_simulated_upload(self) -> Self {
+        struct Unlimited;
+        impl QueueMemory for Unlimited {
+            fn resize(&mut self, _: usize) -> bool {
+                true
+            }
+        }
+        Self {
+            flush_bytes: 2 * BLOCK_BYTES as u64,
+            ..self.for_upload(Unlimited)
         }
     }
 
@@ -210,7 +252,7 @@ impl BlobWriter {
     ///
     /// # Errors
     ///
-    /// If this write or an earlier one has failed, or too little space would be left on the disk.
+    /// If this write, an earlier one or a flush has failed, or too little space would be left on the disk.
     pub async fn write(&mut self, mut buffer: AlignedBuf) -> Result<(), StoreError> {
         let bytes = buffer.len();
         self.sum.update(&buffer);
@@ -225,18 +267,56 @@ impl BlobWriter {
             self.allocate(end - self.allocated, ahead.min(BLOB_ALLOCATE_MAX_BYTES))
                 .await?;
         }
-        self.pin.begin_write(self.blob);
+        if let Some(hasher) = &mut self.hasher {
+            let mut unpadded = buffer.share();
+            unpadded.truncate(bytes);
+            hasher.add(unpadded);
+        }
         let (file, offset) = (Rc::clone(&self.file), self.end);
-        let mut write: StartedWrite = maybe_done(Box::pin(async move {
-            let (written, mut buffer) = file.write_at(buffer, offset).await;
-            buffer.truncate(bytes);
-            (written, buffer)
-        }));
-        // The first poll passes it to the disk.
-        poll_immediate(&mut write).await;
+        let write = self
+            .start(Box::pin(async move { file.write_at(buffer, offset).await.0 }))
+            .await;
         self.writes.push_back(write);
         self.end += bytes as u64;
-        self.wait_for_buffers(BUFFERS_BEHIND_MAX_COUNT).await
+        self.unflushed_bytes += bytes as u64;
+        if self.unflushed_bytes >= self.flush_bytes && self.early_flush.is_none() {
+            let file = Rc::clone(&self.file);
+            self.early_flush = Some(self.start(Box::pin(async move { file.sync_data().await })).await);
+            self.unflushed_bytes = 0;
+        }
+        self.wait_for_room().await
+    }
+
+    /// Passes a write or a flush to the disk.
+    async fn start(&self, operation: LocalBoxFuture<'static, io::Result<()>>) -> Started {
+        self.pin.begin_write(self.blob);
+        let mut started = maybe_done(operation);
+        poll_immediate(&mut started).await;
+        started
+    }
+
+    /// Waits until the queue has room for another buffer, and charges its length.
+    async fn wait_for_room(&mut self) -> Result<(), StoreError> {
+        poll_fn(|context| {
+            let _ = self.poll_disk(context)?;
+            // The disk and the hasher share each buffer, and both work in order.
+            let unhashed = self
+                .hasher
+                .as_mut()
+                .map_or(0, |hasher| hasher.poll_count(context));
+            let count = self.writes.len().max(unhashed);
+            let bytes = count.saturating_sub(BLOB_QUEUE_MIN_COUNT) * TRANSFER_BUFFER_MAX_BYTES;
+            let has_room = match &mut self.queue_memory {
+                Some(memory) => count <= BLOB_QUEUE_MAX_COUNT && memory.resize(bytes),
+                None => bytes == 0,
+            };
+            if has_room {
+                Poll::Ready(Ok(()))
+            } else {
+                Poll::Pending
+            }
+        })
+        .await
     }
 
     /// Waits until all buffers are written and hashed, which frees them.
@@ -245,24 +325,11 @@ impl BlobWriter {
     ///
     /// If a write has failed.
     pub async fn settle(&mut self) -> Result<(), StoreError> {
-        self.wait_for_buffers(0).await
-    }
-
-    /// Waits until at most `max_count` buffers are in use.
-    async fn wait_for_buffers(&mut self, max_count: usize) -> Result<(), StoreError> {
-        poll_fn(|context| {
-            let _ = self.poll_writes(context)?;
-            let unhashed = self.hasher.as_mut().map_or(0, |hasher| {
-                let _ = hasher.poll_idle(context);
-                hasher.buffers_count()
-            });
-            if self.writes.len() + unhashed <= max_count {
-                Poll::Ready(Ok(()))
-            } else {
-                Poll::Pending
-            }
-        })
-        .await
+        self.wait_for_disk().await?;
+        if let Some(hasher) = &mut self.hasher {
+            hasher.wait_until_idle().await;
+        }
+        self.wait_for_room().await
     }
 
     /// Returns the blob, and the number of its bytes that can be read, if each buffer had `buffer_bytes`.
@@ -273,35 +340,48 @@ impl BlobWriter {
         )
     }
 
-    pub(super) async fn wait_for_writes(&mut self) -> Result<(), StoreError> {
-        poll_fn(|context| self.poll_writes(context)).await
+    pub(super) async fn wait_for_disk(&mut self) -> Result<(), StoreError> {
+        poll_fn(|context| self.poll_disk(context)).await
     }
 
-    /// Passes the buffers of finished writes to the hasher, in their order. Is ready when no write is left.
-    ///
-    /// A write that has failed stays, so the blob can never be synced.
-    fn poll_writes(&mut self, context: &mut Context<'_>) -> Poll<Result<(), StoreError>> {
-        while let Some(oldest) = self.writes.front_mut() {
-            std::task::ready!(oldest.poll_unpin(context));
-            if let MaybeDone::Done((Err(error), _)) = oldest {
-                return Poll::Ready(Err(StoreError::disk("write", &self.path, error)));
+    /// Removes the writes and the flush that have succeeded. Is ready when none is left.
+    fn poll_disk(&mut self, context: &mut Context<'_>) -> Poll<Result<(), StoreError>> {
+        let was_busy = self.is_busy();
+        let mut has_succeeded = |what, started: &mut Started| {
+            let is_done = started.poll_unpin(context).is_ready();
+            match started {
+                MaybeDone::Done(Err(error)) => Err(StoreError::disk(what, &self.path, error)),
+                _ => Ok(is_done),
             }
-            if let Some(MaybeDone::Done((_, buffer))) = self.writes.pop_front()
-                && let Some(hasher) = &mut self.hasher
-            {
-                hasher.add(buffer);
-            }
-            if self.writes.is_empty() {
-                self.pin.end_write(self.blob);
-            }
+        };
+        // Linux reports the failure of a flush only once, so the last flush would not reveal it.
+        if let Some(flush) = &mut self.early_flush
+            && has_succeeded("sync", flush)?
+        {
+            self.early_flush = None;
+        }
+        while let Some(oldest) = self.writes.front_mut()
+            && has_succeeded("write", oldest)?
+        {
+            self.writes.pop_front();
+        }
+        if self.is_busy() {
+            return Poll::Pending;
+        }
+        if was_busy {
+            self.pin.end_write(self.blob);
         }
         Poll::Ready(Ok(()))
+    }
+
+    fn is_busy(&self) -> bool {
+        !self.writes.is_empty() || self.early_flush.is_some()
     }
 
     /// Allocates the `needed` bytes, or those that are `wanted` if they are more and the disk has room.
     async fn allocate(&mut self, needed: u64, wanted: u64) -> Result<(), StoreError> {
         // `fallocate` would wait for them, and delay the calls of other uploads meanwhile.
-        self.wait_for_writes().await?;
+        self.wait_for_disk().await?;
         // The log and the tree need the rest, however long this upload is.
         let room = self.files.room(&self.path, needed).await;
         let room = room.map_err(|error| self.failed("get the free space for", &error))?;
@@ -341,7 +421,7 @@ impl BlobWriter {
     }
 
     async fn complete(&mut self) -> Result<(Extent, Option<[u8; 32]>), StoreError> {
-        self.wait_for_writes().await?;
+        self.wait_for_disk().await?;
         let padded = self.end.next_multiple_of(BLOCK_BYTES as u64);
         if padded < self.allocated {
             self.pin.begin_write(self.blob);
@@ -366,7 +446,7 @@ impl BlobWriter {
     ///
     /// If the disk fails.
     pub async fn sync(&mut self) -> Result<Extent, StoreError> {
-        self.wait_for_writes().await?;
+        self.wait_for_disk().await?;
         self.pin.begin_write(self.blob);
         // Together the syncs share a commit of the filesystem's journal, and a round trip to the backups.
         let (bytes, name) = futures::join!(self.file.sync_data(), self.sync_name());
@@ -374,6 +454,7 @@ impl BlobWriter {
         self.pin.end_write(self.blob);
         name.map_err(|error| self.failed("sync the directory of", &error))?;
         self.unsynced_name = None;
+        self.unflushed_bytes = 0;
         Ok(Extent {
             blob: self.blob,
             offset: self.start,

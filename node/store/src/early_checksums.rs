@@ -4,9 +4,8 @@
 //! so does the [checksum job](crate::ChecksumJob). If the state is missing, as after a restart, the job reads the blob.
 
 use std::collections::{HashMap, VecDeque};
-use std::future::poll_fn;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::task::Context;
 
 use aws_lc_rs::digest;
 use filegrid_base::uring::{self, AlignedBuf};
@@ -16,7 +15,7 @@ use futures::channel::oneshot;
 use parking_lot::Mutex;
 
 use crate::batch_sha256::Sha256Queue;
-use crate::limits::EARLY_CHECKSUMS_MAX_COUNT;
+use crate::limits::{EARLY_CHECKSUMS_MAX_COUNT, HASH_TURN_MAX_COUNT};
 
 /// Checksums of the beginning of some content.
 #[derive(Clone)]
@@ -87,8 +86,8 @@ impl EarlyChecksums {
 /// Hashes the buffers of one blob in their order, on the computing threads.
 pub(crate) struct BlobHasher {
     line: Arc<HashLine>,
-    /// Each buffer returns to its shard, which reuses the memory.
-    lent: VecDeque<oneshot::Receiver<AlignedBuf>>,
+    /// Each receiver ends when its buffer is hashed and dropped.
+    lent: VecDeque<oneshot::Receiver<()>>,
 }
 
 struct HashLine {
@@ -99,7 +98,7 @@ struct HashLine {
 struct LineState {
     /// `None` while a thread works with it.
     sum: Option<Box<PartialSum>>,
-    waiting: VecDeque<(AlignedBuf, oneshot::Sender<AlignedBuf>)>,
+    waiting: VecDeque<(AlignedBuf, oneshot::Sender<()>)>,
 }
 
 impl BlobHasher {
@@ -123,22 +122,26 @@ impl BlobHasher {
         Arc::clone(&self.line).advance();
     }
 
-    pub(crate) fn buffers_count(&self) -> usize {
+    /// Returns the number of buffers that are not hashed yet, and wakes the task when it falls.
+    pub(crate) fn poll_count(&mut self, context: &mut Context<'_>) -> usize {
+        while self
+            .lent
+            .pop_front_if(|oldest| oldest.poll_unpin(context).is_ready())
+            .is_some()
+        {}
         self.lent.len()
     }
 
-    /// Frees the buffers that are hashed. Is ready when none is left.
-    pub(crate) fn poll_idle(&mut self, context: &mut Context<'_>) -> Poll<()> {
+    pub(crate) async fn wait_until_idle(&mut self) {
         while let Some(oldest) = self.lent.front_mut() {
-            drop(ready!(oldest.poll_unpin(context)));
+            let _ = oldest.await;
             self.lent.pop_front();
         }
-        Poll::Ready(())
     }
 
     /// Keeps the state after the extent of all added buffers. Returns the SHA-256 if that begins its blob.
     pub(crate) async fn finish(mut self, added: &Extent) -> Option<[u8; 32]> {
-        poll_fn(|context| self.poll_idle(context)).await;
+        self.wait_until_idle().await;
         let mut sum = self.line.state.lock().sum.take()?;
         // The writer has computed the CRC32 already.
         sum.crc32.combine(&crc32fast::Hasher::new_with_initial_len(
@@ -152,24 +155,28 @@ impl BlobHasher {
 }
 
 impl HashLine {
-    /// Passes the next buffer to a thread, unless one is at work. So blobs take turns of one buffer.
+    /// Passes the waiting buffers to a thread, unless one is at work. Blobs take turns of some buffers.
     fn advance(self: Arc<Self>) {
-        let next = {
+        let idle = {
             let LineState { sum, waiting } = &mut *self.state.lock();
             sum.take_if(|_| !waiting.is_empty())
-                .and_then(|sum| Some((sum, waiting.pop_front()?)))
         };
-        let Some((mut sum, (buffer, done))) = next else {
-            return;
-        };
+        let Some(mut sum) = idle else { return };
         uring::spawn_computation(move || {
-            // A small upload must not wait for the turns of hundreds of large ones.
-            self.all.small.hash_next();
-            sum.length += buffer.len() as u64;
-            sum.sha256.update(&buffer);
+            // The sum must be back before the end of its last buffer is reported, which may finish the blob.
+            let mut unreported = None;
+            for _ in 0..HASH_TURN_MAX_COUNT {
+                let Some((buffer, done)) = self.state.lock().waiting.pop_front() else {
+                    break;
+                };
+                drop(unreported.replace(done));
+                // A small upload must not wait for the turns of hundreds of large ones.
+                self.all.small.hash_next();
+                sum.length += buffer.len() as u64;
+                sum.sha256.update(&buffer);
+            }
             self.state.lock().sum = Some(sum);
-            // The upload may have been aborted.
-            let _ = done.send(buffer);
+            drop(unreported);
             self.advance();
         });
     }

@@ -105,7 +105,7 @@ use self::kv::KvStore;
 use crate::disk::{Disk, DiskSpace};
 
 pub use self::batch_sha256::PendingSha256;
-pub use self::blob::BlobWriter;
+pub use self::blob::{BlobWriter, QueueMemory};
 pub(crate) use self::blob_index::BlobLocation;
 pub use self::cached_content::{CachedContent, CachedFile};
 pub use self::checksums::ChecksumJob;

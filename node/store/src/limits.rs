@@ -23,10 +23,10 @@ pub(crate) const PICTURE_READS_MAX_COUNT: usize = 32;
 /// Measured: four writes of 256 KiB in flight are as fast as two of 1 MiB, and their replies are spread over
 /// time.
 pub const BATCH_TARGET_BYTES: usize = 256 << 10;
-/// Multiple of that size to which a batch grows while it waits for the disk: 2 MiB.
+/// Multiple of that size to which a batch grows while it waits for the disk: 8 MiB.
 ///
 /// Staging waits while the closed batches are as long. With the batches in flight this limits the memory of a log.
-pub(crate) const BACKLOG_FACTOR: usize = 8;
+pub(crate) const BACKLOG_FACTOR: usize = 32;
 /// Recycled segments that are kept beyond the configured number of ready ones.
 ///
 /// Further segments are deleted, so that large blobs can use their space.
@@ -89,6 +89,14 @@ pub(crate) const OPEN_SEGMENTS_MAX_COUNT: usize = 1024;
 pub(crate) const PURGE_STEP_ENTRIES: usize = 1000;
 /// Time that an orphan stays in quarantine: a file may be missed only after a weekend.
 pub const QUARANTINE_S: u64 = 72 * 3600;
+/// Buffers of a large blob that may always be written or hashed while the next one is filled.
+pub(crate) const BLOB_QUEUE_MIN_COUNT: usize = 3;
+/// The same while the memory budget has room. With 16 MiB, neither the disk nor the hash waits for the other.
+pub(crate) const BLOB_QUEUE_MAX_COUNT: usize = 31;
+/// Bytes of an upload after which a flush begins beside its writes, so that the last flush has little to do.
+pub(crate) const BLOB_FLUSH_BYTES: u64 = 8 << 20;
+/// Buffers of a blob that a computing thread hashes in one turn: some milliseconds.
+pub(crate) const HASH_TURN_MAX_COUNT: usize = 8;
 /// First allocation of a large blob. Each further one doubles the allocated space.
 pub(crate) const BLOB_ALLOCATE_MIN_BYTES: u64 = 1 << 20;
 /// Maximum space allocated for a large blob ahead of its bytes.

@@ -89,14 +89,8 @@ impl Store {
             };
             return Ok((content, None));
         }
-        let id = self.blob_id()?;
-        let extent = Extent {
-            blob: id,
-            offset: 0,
-            length: bytes.len() as u64,
-            crc32: crc32fast::hash(&bytes),
-        };
-        Ok((content_of(extent, None), Some(InlineBlob { id, bytes })))
+        let blob = InlineBlob::new(self.blob_id()?, bytes);
+        Ok((content_of(blob.extent(), None), Some(blob)))
     }
 
     /// Works like [`Store::small_content`], and waits for the SHA-256.
@@ -110,7 +104,7 @@ impl Store {
     ) -> Result<(FileContent, Option<InlineBlob>), StoreError> {
         let (mut content, blob) = self.small_content(bytes)?;
         if let Some(blob) = &blob {
-            content.sha256 = self.begin_sha256(blob.bytes.clone()).await.ok();
+            content.sha256 = self.begin_sha256(blob.bytes().clone()).await.ok();
         }
         Ok((content, blob))
     }
@@ -215,7 +209,7 @@ async fn next_chunk(
     let Some(fetch) = fetch.filter(|_| bytes.remaining() > 0) else {
         return bytes.next().await.transpose();
     };
-    let early = match select(bytes.next(), pin!(writer.wait_for_writes())).await {
+    let early = match select(bytes.next(), pin!(writer.wait_for_disk())).await {
         Either::Left((chunk, _)) => chunk,
         Either::Right((written, _)) => written.map(|()| None)?,
     };

@@ -33,6 +33,7 @@
 //!
 //! The payload follows, padded with zeros to a multiple of 8.
 
+use crc32fast::Hasher;
 use serde::{Deserialize, Serialize};
 
 use crate::BLOCK_BYTES;
@@ -46,6 +47,33 @@ const MAGIC: [u8; 4] = *b"FGB1";
 const BATCH_VERSION: u8 = 2;
 const VERSION: u8 = 1;
 const CRC_AT: usize = 60;
+/// Length from which combining a known CRC32 is faster than reading the bytes.
+const COMBINED_MIN_BYTES: usize = 16 << 10;
+
+/// Part of a payload, whose CRC32 may be known already.
+#[derive(Debug, Clone, Copy)]
+pub struct Part<'a> {
+    /// Bytes of the part.
+    pub bytes: &'a [u8],
+    /// Their CRC32. With a wrong one, recovery takes the whole batch for torn.
+    pub crc32: Option<u32>,
+}
+
+impl<'a> From<&'a [u8]> for Part<'a> {
+    fn from(bytes: &'a [u8]) -> Self {
+        Self { bytes, crc32: None }
+    }
+}
+
+impl Part<'_> {
+    /// Adds the part to the CRC32 of the bytes before it.
+    pub fn add_to(self, sum: &mut Hasher) {
+        match self.crc32.filter(|_| self.bytes.len() >= COMBINED_MIN_BYTES) {
+            Some(crc32) => sum.combine(&Hasher::new_with_initial_len(crc32, self.bytes.len() as u64)),
+            None => sum.update(self.bytes),
+        }
+    }
+}
 
 /// Kinds of records of one log.
 pub trait Kind: Copy + Eq {
@@ -127,6 +155,11 @@ impl BatchHeader {
 
     /// Writes the header over the first bytes of a batch and returns the batch's CRC32. `crc` is ignored.
     pub fn seal(&self, batch: &mut [u8]) -> u32 {
+        self.seal_summed(batch, None)
+    }
+
+    /// Works like [`BatchHeader::seal`] if the CRC32 of all bytes behind the header may be known.
+    pub fn seal_summed(&self, batch: &mut [u8], records_crc32: Option<u32>) -> u32 {
         let mut header = Vec::with_capacity(BATCH_HEADER_BYTES);
         header.extend_from_slice(&MAGIC);
         header.extend_from_slice(&[BATCH_VERSION, 0, 0, 0]);
@@ -141,7 +174,7 @@ impl BatchHeader {
         if let Some(to) = batch.get_mut(..BATCH_HEADER_BYTES) {
             to.copy_from_slice(&header);
         }
-        let sum = sum_of(batch);
+        let sum = sum_of(batch, records_crc32);
         if let Some(to) = batch.get_mut(CRC_AT..BATCH_HEADER_BYTES) {
             to.copy_from_slice(&sum.to_le_bytes());
         }
@@ -170,14 +203,18 @@ impl BatchHeader {
     /// Returns true if `batch` has the length and the CRC32 of this header. `batch` excludes the padding.
     #[must_use]
     pub fn matches(&self, batch: &[u8]) -> bool {
-        batch.len() == self.length as usize && sum_of(batch) == self.crc
+        batch.len() == self.length as usize && sum_of(batch, None) == self.crc
     }
 }
 
-fn sum_of(batch: &[u8]) -> u32 {
-    let mut sum = crc32fast::Hasher::new();
+fn sum_of(batch: &[u8], records_crc32: Option<u32>) -> u32 {
+    let mut sum = Hasher::new();
     sum.update(batch.get(..CRC_AT).unwrap_or_default());
-    sum.update(batch.get(BATCH_HEADER_BYTES..).unwrap_or_default());
+    let records = Part {
+        bytes: batch.get(BATCH_HEADER_BYTES..).unwrap_or_default(),
+        crc32: records_crc32,
+    };
+    records.add_to(&mut sum);
     sum.finalize()
 }
 
@@ -189,21 +226,22 @@ pub fn record_bytes(payload: usize) -> usize {
 
 /// Encodes the header of a record, whose payload is the concatenation of `parts`.
 #[must_use]
-pub fn record_header<K: Kind>(
+pub fn record_header<'a, K: Kind>(
     kind: K,
     generation: u64,
     sequence: u64,
-    parts: &[&[u8]],
+    parts: &[impl Into<Part<'a>> + Copy],
 ) -> [u8; RECORD_HEADER_BYTES] {
-    let length: usize = parts.iter().map(|part| part.len()).sum();
+    let parts = || parts.iter().map(|part| (*part).into());
+    let length: usize = parts().map(|part| part.bytes.len()).sum();
     let mut header = [0; RECORD_HEADER_BYTES];
     let (front, rest) = header.split_at_mut(8);
     rest[..2].copy_from_slice(&[kind.number(), VERSION]);
     rest[8..16].copy_from_slice(&generation.to_le_bytes());
     rest[16..].copy_from_slice(&sequence.to_le_bytes());
-    let mut sum = crc32fast::Hasher::new();
+    let mut sum = Hasher::new();
     sum.update(rest);
-    parts.iter().for_each(|part| sum.update(part));
+    parts().for_each(|part| part.add_to(&mut sum));
     let (to_length, to_sum) = front.split_at_mut(4);
     to_length.copy_from_slice(&u32::try_from(length).unwrap_or(u32::MAX).to_le_bytes());
     to_sum.copy_from_slice(&sum.finalize().to_le_bytes());
@@ -400,7 +438,7 @@ mod tests {
         fn a_flipped_bit_is_noticed(
             payload in proptest::collection::vec(any::<u8>(), 0..100), bit in any::<prop::sample::Index>(),
         ) {
-            let mut bytes = record_header(Only, 7, 0, &[&payload]).to_vec();
+            let mut bytes = record_header(Only, 7, 0, &[payload.as_slice()]).to_vec();
             bytes.extend_from_slice(&payload);
             prop_assert_eq!(read_record::<Only>(&bytes).unwrap().0.payload, payload.as_slice());
             let bit = bit.index(bytes.len() * 8);

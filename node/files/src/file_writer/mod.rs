@@ -260,7 +260,7 @@ impl<P: AsRef<[u8]> + 'static> FileWriter<P> {
 
     fn keep_stream(&mut self, stored: StoredFile) {
         let files = &self.files;
-        let inline = stored.inline_blobs.first().map(|blob| blob.bytes.clone());
+        let inline = stored.inline_blobs.first().map(|blob| blob.bytes().clone());
         let bytes = inline.map_or_else(
             || {
                 Bytes::Large(

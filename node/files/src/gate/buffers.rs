@@ -10,11 +10,15 @@ use bytes::Bytes;
 use filegrid_base::budget::Share;
 use filegrid_base::limits::BLOCK_BYTES;
 use filegrid_base::metrics;
+use filegrid_base::uring::AlignedBuf;
+use filegrid_store::QueueMemory;
 use filegrid_store::limits::INLINE_MAX_BYTES;
 use filegrid_tree::AssociationId;
 
 use super::{SharedGate, UserFiles};
-use crate::limits::{BUFFER_MIN_BYTES, BUFFERS_ASSOCIATION_MAX_BYTES, SLOW_DOWNLOADS_BYTES};
+use crate::limits::{
+    BUFFER_MIN_BYTES, BUFFERS_ASSOCIATION_MAX_BYTES, QUEUES_RESERVED_BYTES, SLOW_DOWNLOADS_BYTES,
+};
 
 /// Size of a buffer for a small file, and one block to detect that more follows.
 pub(crate) const MIDDLE_BYTES: usize = INLINE_MAX_BYTES + BLOCK_BYTES;
@@ -88,12 +92,36 @@ impl BufferMemory {
         })
     }
 
+    /// Shares the bytes of a receive buffer without a copy, and returns the rest of its memory.
+    #[must_use]
+    pub fn share_filled(mut self, mut buffer: AlignedBuf) -> Bytes {
+        buffer.shrink_to_fit();
+        self.shrink_to(buffer.capacity());
+        self.share(buffer)
+    }
+
+    fn shrink_to(&mut self, bytes: usize) {
+        self.share.shrink_to(bytes);
+        self.set_bytes(bytes.min(self.bytes));
+    }
+
     /// Sets the size of the buffer, also in the metrics.
     fn set_bytes(&mut self, bytes: usize) {
         let before = std::mem::replace(&mut self.bytes, bytes);
         metrics::mine()
             .buffer_bytes
             .add((bytes as u64).wrapping_sub(before as u64));
+    }
+}
+
+impl QueueMemory for BufferMemory {
+    fn resize(&mut self, bytes: usize) -> bool {
+        if bytes <= self.bytes {
+            self.shrink_to(bytes);
+        } else if self.share.grow_leaving(bytes - self.bytes, QUEUES_RESERVED_BYTES) {
+            self.set_bytes(bytes);
+        }
+        self.bytes == bytes
     }
 }
 
@@ -119,6 +147,21 @@ mod tests {
     use filegrid_base::budget::Budget;
 
     use super::*;
+
+    #[test]
+    fn the_queues_of_fast_uploads_leave_the_large_buffers_of_others() {
+        let budget = Budget::new(BUFFERS_ASSOCIATION_MAX_BYTES, BUFFERS_ASSOCIATION_MAX_BYTES);
+        let new = || BufferMemory {
+            share: budget.share(AssociationId::NIL),
+            bytes: 0,
+        };
+        let usable_bytes = BUFFERS_ASSOCIATION_MAX_BYTES - QUEUES_RESERVED_BYTES;
+        let mut queue = new();
+        assert!(queue.resize(usable_bytes) && !queue.resize(usable_bytes + 1));
+        assert!(!new().resize(1));
+        assert_eq!(new().fit(4 * MIDDLE_BYTES), 4 * MIDDLE_BYTES);
+        assert!(queue.resize(1) && new().resize(usable_bytes - 1) && !new().resize(usable_bytes));
+    }
 
     #[test]
     fn downloads_leave_a_part_of_the_budget() {

@@ -55,7 +55,7 @@ pub(super) struct Clients {
 fn content(value: u64) -> Vec<u8> {
     let mut random = Random::new(value);
     let mut length = usize::try_from(random.below(6000)).unwrap();
-    if world().has_pictures && value % 8 == 1 {
+    if world().has_pictures && matches!(value % 8, 1 | 4) {
         length += INLINE_MAX_BYTES;
     }
     [value.to_le_bytes().to_vec(), random.bytes(length)].concat()
@@ -185,12 +185,18 @@ impl Clients {
 pub(super) async fn upload(service: &Service, path: TreePath, value: u64) -> Result<u64, StoreError> {
     let (store, bytes) = (&service.store, content(value));
     let (content, inline, _pins) = if has_blob(value) {
-        let (mut writer, mut buffer) = (
-            store.blob_writer(ASSOCIATION).await?,
-            AlignedBuf::with_capacity(8192),
-        );
-        buffer.append(&bytes);
-        writer.write(buffer).await?;
+        let mut writer = store.blob_writer(ASSOCIATION).await?;
+        if world().has_pictures {
+            writer = writer.for_simulated_upload();
+        }
+        for piece in bytes.chunks(8192) {
+            let mut buffer = AlignedBuf::with_capacity(8192);
+            buffer.append(piece);
+            writer.write(buffer).await?;
+        }
+        if world().has_pictures {
+            writer.settle().await?;
+        }
         // Some uploads outlast the absence of a replica, with their file open or closed.
         let pause_ms = if value.is_multiple_of(24) { 8000 } else { 1 };
         delay(pause_ms).await;

@@ -37,8 +37,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use filegrid_journal::codec::Part;
 use filegrid_tree::{
-    AssociationId, BinPolicy, BlobId, Condition, DirId, FileDigests, IdGenerator, Origin, Protocol,
+    AssociationId, BinPolicy, BlobId, Condition, DirId, Extent, FileDigests, IdGenerator, Origin, Protocol,
     PurgeCursor,
 };
 use foldhash::{HashMap, HashSet};
@@ -91,16 +92,46 @@ pub use self::upload_resource::{UploadCommand, UploadOp, UploadReply};
 pub struct InlineBlob {
     /// ID of the blob, as in the extents of the change.
     pub id: BlobId,
-    /// Content, at most [`crate::limits::PICTURE_MAX_BYTES`].
-    pub bytes: Bytes,
+    bytes: Bytes,
+    /// Computed once, for the file's row and for the record and the batch of the log.
+    crc32: u32,
 }
 
 impl InlineBlob {
+    /// Creates a blob of at most [`crate::limits::PICTURE_MAX_BYTES`].
+    #[must_use]
+    pub fn new(id: BlobId, bytes: Bytes) -> Self {
+        let crc32 = crc32fast::hash(&bytes);
+        Self { id, bytes, crc32 }
+    }
+
+    /// Returns the content.
+    #[must_use]
+    pub fn bytes(&self) -> &Bytes {
+        &self.bytes
+    }
+
+    /// Returns the extent of the whole content.
+    pub(crate) fn extent(&self) -> Extent {
+        Extent {
+            blob: self.id,
+            offset: 0,
+            length: self.bytes.len() as u64,
+            crc32: self.crc32,
+        }
+    }
+
     fn record(&self) -> NewRecord<'_> {
         NewRecord {
             kind: RecordKind::Blob,
             sequence: 0,
-            parts: [&self.id.0, &self.bytes],
+            parts: [
+                Part::from(&self.id.0[..]),
+                Part {
+                    bytes: &self.bytes,
+                    crc32: Some(self.crc32),
+                },
+            ],
         }
     }
 }

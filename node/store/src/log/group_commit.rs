@@ -11,7 +11,7 @@ use std::time::Duration;
 use filegrid_base::limits::BLOCK_BYTES;
 use filegrid_base::uring::AlignedBuf;
 use filegrid_base::{clock, metrics};
-use filegrid_journal::codec::record_header;
+use filegrid_journal::codec::{Part, record_header};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 
@@ -39,6 +39,8 @@ pub(super) struct UnsealedBatch {
     base: u64,
     /// Highest sequence up to and including the batch.
     last: u64,
+    /// CRC32 of the records, so that sealing need not read them.
+    sum: crc32fast::Hasher,
 }
 
 /// A complete batch with its header, ready to be written.
@@ -229,7 +231,7 @@ impl Log {
             base: batch.base,
             crc: 0,
         };
-        state.crc = header.seal(&mut buffer);
+        state.crc = header.seal_summed(&mut buffer, Some(batch.sum.finalize()));
         buffer.resize_zeroed(buffer.len().next_multiple_of(BLOCK_BYTES));
         state.mean_batch_bytes =
             (state.mean_batch_bytes * (MEAN_BATCHES_COUNT - 1) + buffer.len()) / MEAN_BATCHES_COUNT;
@@ -305,16 +307,15 @@ impl State {
     }
 
     fn close_building(&mut self) {
-        if let Some(batch) = self.building.take() {
+        if let Some(mut batch) = self.building.take() {
+            batch.buffer.shrink_to_fit();
             self.end = batch.padded_end();
             self.closed.push_back(batch);
         }
     }
 
     fn begin(&mut self, whole: usize, target_bytes: usize) {
-        // Only memory of the same capacity is reused, so there are few capacities.
-        let capacity = whole.max(target_bytes).next_multiple_of(target_bytes / 2);
-        let mut buffer = AlignedBuf::with_capacity(capacity);
+        let mut buffer = AlignedBuf::with_capacity(whole.max(target_bytes));
         buffer.resize_zeroed(BATCH_HEADER_BYTES);
         self.building = Some(UnsealedBatch {
             number: self.next_batch,
@@ -326,6 +327,7 @@ impl State {
             records: 0,
             base: self.sequence,
             last: self.sequence,
+            sum: crc32fast::Hasher::new(),
         });
         self.next_batch += 1;
     }
@@ -340,11 +342,12 @@ impl UnsealedBatch {
     fn add(&mut self, record: &NewRecord<'_>) -> RecordLocation {
         let start = self.buffer.len();
         let header = record_header(record.kind, self.generation, record.sequence, &record.parts);
-        self.buffer.append(&header);
-        record.parts.iter().for_each(|part| {
-            self.buffer.append(part);
-        });
-        self.buffer.resize_zeroed(start + record_bytes(length(record)));
+        let padding = &[0; 8][..record_bytes(length(record)) - header.len() - length(record)];
+        let [first, second] = record.parts;
+        for part in [Part::from(&header[..]), first, second, Part::from(padding)] {
+            self.buffer.append(part.bytes);
+            part.add_to(&mut self.sum);
+        }
         self.records += 1;
         self.last = self.last.max(record.sequence);
         RecordLocation {
@@ -357,7 +360,7 @@ impl UnsealedBatch {
 }
 
 fn length(record: &NewRecord<'_>) -> usize {
-    record.parts.iter().map(|part| part.len()).sum()
+    record.parts.iter().map(|part| part.bytes.len()).sum()
 }
 
 async fn write(batch: Sealed) -> std::io::Result<Sealed> {

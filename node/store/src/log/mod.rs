@@ -26,6 +26,7 @@ use self::group_commit::UnsealedBatch;
 use self::segments::Segment;
 use crate::disk::Disk;
 use crate::limits::BACKLOG_FACTOR;
+use filegrid_journal::codec::Part;
 
 pub use self::change_reader::{ChangeCursor, LoggedChange};
 pub(crate) use self::notify::Notify;
@@ -137,7 +138,7 @@ pub struct NewRecord<'a> {
     /// Sequence of a change, one higher than the last; 0 for other records.
     pub sequence: u64,
     /// Parts of the payload.
-    pub parts: [&'a [u8]; 2],
+    pub parts: [Part<'a>; 2],
 }
 
 impl<'a> NewRecord<'a> {
@@ -147,7 +148,7 @@ impl<'a> NewRecord<'a> {
         Self {
             kind,
             sequence: 0,
-            parts: [payload, &[]],
+            parts: [payload, &[]].map(Part::from),
         }
     }
 }

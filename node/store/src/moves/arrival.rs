@@ -193,13 +193,7 @@ impl Store {
                 is_inline: true,
             };
             rows.insert(key(id), Some(arrived.encode()));
-            blobs.insert(
-                key(id),
-                InlineBlob {
-                    id,
-                    bytes: bytes.into(),
-                },
-            );
+            blobs.insert(key(id), InlineBlob::new(id, bytes.into()));
         }
         turn.write(rows, blobs).await
     }

@@ -327,10 +327,7 @@ pub(super) async fn store_body(
         blobs.large.push(pin);
     } else if size > 0 {
         let id = store.blob_id()?;
-        let blob = InlineBlob {
-            id,
-            bytes: body.bytes.clone().into(),
-        };
+        let blob = InlineBlob::new(id, body.bytes.clone().into());
         if stage {
             blobs.staged.push(store.stage(association, blob).await?);
         } else {

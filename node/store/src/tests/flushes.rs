@@ -1,5 +1,8 @@
-//! Tests that pictures share the flushes of the log, and survive power cuts in its long batches.
+//! Tests that pictures share the flushes of the log, that large uploads flush early, and that both survive power cuts.
 
+use filegrid_base::limits::BLOCK_BYTES;
+use filegrid_base::uring::AlignedBuf;
+use filegrid_journal::sim::{play_all, seeds};
 use filegrid_tree::{Command, NewFile, Precondition, Protocol, TreePath};
 use futures::future::join_all;
 
@@ -9,6 +12,7 @@ use crate::kv::MemoryStore;
 use crate::limits::{BATCH_TARGET_BYTES, INLINE_MAX_BYTES, PICTURE_MAX_BYTES};
 use crate::log::LogOptions;
 use crate::simulation::life::{Life, OPTIONS, association};
+use crate::{StoreError, sha256_of};
 
 const PICTURE_BYTES: usize = 300_000;
 
@@ -58,8 +62,8 @@ fn upload(life: &mut Life, count: u64, length: usize) -> Vec<bool> {
 
 #[test]
 fn waiting_uploads_share_their_flushes() {
-    // Four short batches keep the disk busy, and the other uploads fit into two long ones.
-    for (count, length, flushes) in [(1, PICTURE_BYTES, 1), (16, PICTURE_BYTES, 6), (48, 100_000, 6)] {
+    // Four short batches keep the disk busy, and the other uploads fit into a long one.
+    for (count, length, flushes) in [(1, PICTURE_BYTES, 1), (16, PICTURE_BYTES, 5), (48, 100_000, 5)] {
         let disk = SimDisk::new(1, Faults::default());
         let mut life = open(&disk, &MemoryStore::default());
         let before = disk.operations();
@@ -92,6 +96,72 @@ fn a_power_cut_leaves_pictures_whole_or_unacknowledged() {
             assert!(is_right, "seed {seed}, picture {number}");
         }
     }
+}
+
+/// Uploads a large blob to `/large`, in more buffers than its queue holds.
+fn upload_large(life: &mut Life, bytes: &[u8]) -> Result<(), StoreError> {
+    let store = life.store_of(association(0)).clone();
+    life.pool.run_until(async {
+        let mut writer = store.blob_writer(association(0)).await?.for_simulated_upload();
+        for piece in bytes.chunks(BLOCK_BYTES) {
+            let mut buffer = AlignedBuf::with_capacity(BLOCK_BYTES);
+            buffer.append(piece);
+            writer.write(buffer).await?;
+        }
+        let (content, _pin) = writer.finish_content().await?;
+        assert_eq!(content.sha256, Some(sha256_of(bytes)));
+        let file = NewFile {
+            path: TreePath::parse("/large").unwrap(),
+            content,
+            base: Precondition::Any,
+            mtime: None,
+        };
+        let command = Command::Publish {
+            files: vec![file],
+            make_parents: false,
+        };
+        let published = store.commit(association(0), Protocol::Api, command, Vec::new(), Vec::new());
+        published.await.map(drop)
+    })
+}
+
+#[test]
+fn a_large_upload_fails_with_any_write_or_flush_and_is_whole_after_a_power_cut() {
+    const PIECES_COUNT: usize = 40;
+    play_all(seeds(1), |seed| {
+        let bytes = content(seed, PIECES_COUNT * BLOCK_BYTES - 100);
+        let run = |faults: Faults| {
+            let disk = SimDisk::new(seed, Faults::default());
+            let mut life = Life::open(&disk, &MemoryStore::default()).unwrap();
+            life.pool.run_until_stalled();
+            disk.set_faults(faults);
+            let is_acknowledged = upload_large(&mut life, &bytes).is_ok();
+            let count = disk.operations();
+            drop(life);
+            let rows = MemoryStore::default();
+            let mut life = Life::open(&disk.power_cycle(Faults::default()), &rows).unwrap();
+            let store = life.store_of(association(0)).clone();
+            let found = life
+                .pool
+                .run_until(read(&store, association(0), "/large"))
+                .unwrap();
+            assert!(found.map_or(!is_acknowledged, |found| found == bytes));
+            is_acknowledged.then_some(count)
+        };
+        let count = run(Faults::default()).unwrap();
+        for number in 1..=count {
+            let failing = Faults {
+                fail_at: Some(number),
+                ..Faults::default()
+            };
+            assert_eq!(run(failing), None, "operation {number} has failed");
+            let cutting = Faults {
+                crash_at: Some(number),
+                ..Faults::default()
+            };
+            assert_eq!(run(cutting), None, "the power has failed in operation {number}");
+        }
+    });
 }
 
 #[test]

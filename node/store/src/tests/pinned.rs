@@ -32,10 +32,7 @@ fn a_staged_blob_is_kept_for_a_change_that_nobody_waits_for() {
     let committer = Rc::clone(&life.committers[usize::from(LOG)]);
     let body = Body::new(random.bytes(5000));
     let id = store.blob_id().unwrap();
-    let blob = InlineBlob {
-        id,
-        bytes: body.bytes.clone().into(),
-    };
+    let blob = InlineBlob::new(id, body.bytes.clone().into());
     let staged = life.pool.run_until(store.stage(key, blob)).unwrap();
     // Fill its segment with files that are deleted again, so that only the pin keeps it.
     let fill = |life: &mut Life, random: &mut Random| {

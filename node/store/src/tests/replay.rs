@@ -173,10 +173,7 @@ fn a_log_that_went_on_without_changes_is_followed_from_where_it_is_kept() {
     commit(&mut life, delete).unwrap();
     // Aborted uploads never change the tree, and their segments are recycled repeatedly.
     for _ in 0..100 {
-        let blob = InlineBlob {
-            id: store.blob_id().unwrap(),
-            bytes: random.bytes(10_000).into(),
-        };
+        let blob = InlineBlob::new(store.blob_id().unwrap(), random.bytes(10_000).into());
         drop(life.pool.run_until(store.stage(association(LOG), blob)).unwrap());
         life.pool.run_until_stalled();
         life.pool.run_until(committer.reclaim()).unwrap();

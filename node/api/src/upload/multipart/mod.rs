@@ -1,8 +1,9 @@
 //! Receives multipart uploads and stores their files as blobs.
 //!
-//! The receive buffer serves for reading, parsing and writing. A part that is too large for the log becomes a
-//! blob of its own, which is written directly from this buffer; its payload is aligned there to whole blocks. Only
-//! few writes run at a time, so a slow disk slows down the client instead of filling the memory.
+//! The receive buffer serves for reading, parsing and writing. The file of a short form stays there until the log takes
+//! it. A part that is too large for the log becomes a blob of its own, which is written directly from this buffer; its
+//! payload is aligned there to whole blocks. The writes in flight are limited, so a slow disk slows down the client
+//! instead of filling the memory.
 
 mod part;
 mod receive_buffer;
@@ -91,7 +92,7 @@ impl MultipartUpload {
         boundary: &str,
     ) -> Result<(), Error> {
         let mut parser = MultipartParser::new(boundary);
-        let mut buffer = ReceiveBuffer::new(exchange.body_remaining(), files.buffer_memory());
+        let mut buffer = ReceiveBuffer::new(exchange.body_remaining(), &self.batch, files.buffer_memory());
         let mut gathered = files.buffer_memory();
         let mut open: Option<OpenPart> = None;
         loop {
@@ -129,7 +130,7 @@ impl MultipartUpload {
                 }
                 ParserEvent::PartEnd { consumed } => {
                     if let Some(part) = open.take() {
-                        self.end(part, &mut buffer).await?;
+                        self.end(part, &mut buffer, files).await?;
                     }
                     buffer.skip(consumed);
                 }
@@ -167,8 +168,13 @@ impl MultipartUpload {
         }
     }
 
-    async fn end(&mut self, part: OpenPart, buffer: &mut ReceiveBuffer) -> Result<(), Error> {
-        let (head, stored) = part.finish(buffer).await?;
+    async fn end(
+        &mut self,
+        part: OpenPart,
+        buffer: &mut ReceiveBuffer,
+        files: &UserFiles,
+    ) -> Result<(), Error> {
+        let (head, stored) = part.finish(buffer, files).await?;
         let content = match stored {
             PartContent::Meta(meta) => {
                 self.meta = Some(meta);
@@ -177,6 +183,7 @@ impl MultipartUpload {
             PartContent::Nothing => return Ok(()),
             PartContent::Discarded(content) => content,
             PartContent::Small(bytes) => self.batch.add_small(bytes).await?,
+            PartContent::Charged(bytes) => self.batch.add_charged(bytes).await?,
             PartContent::Large(writer) => Box::pin(self.batch.add_large(*writer)).await?,
         };
         // A form with an empty file input sends an empty part without a file name.

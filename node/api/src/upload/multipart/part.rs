@@ -1,12 +1,13 @@
 //! Multipart part that is being received.
 
+use bytes::Bytes;
 use filegrid_base::error::Error;
 use filegrid_base::error_code::ErrorCode;
 use filegrid_base::limits::BLOCK_BYTES;
 use filegrid_base::metrics;
 use filegrid_base::uring::AlignedBuf;
 use filegrid_files::limits::BUFFER_MIN_BYTES;
-use filegrid_files::{BlobWriter, BufferMemory, DiscardedContent, INLINE_MAX_BYTES, UploadBatch};
+use filegrid_files::{BlobWriter, BufferMemory, DiscardedContent, INLINE_MAX_BYTES, UploadBatch, UserFiles};
 use filegrid_http::multipart::PartHead;
 use filegrid_tree::FileContent;
 
@@ -21,6 +22,8 @@ enum Target {
     Meta(Vec<u8>),
     /// Content of a file that may still fit into the log.
     Gathered(Vec<u8>),
+    /// Such a file that stays in the receive buffer, from this offset on.
+    InBuffer(usize),
     /// Writer for a large blob.
     Large(Box<BlobWriter>),
     /// File of a repeated request.
@@ -40,6 +43,8 @@ pub(super) enum PartContent {
     Nothing,
     Meta(Vec<u8>),
     Small(Vec<u8>),
+    /// Small file with the memory of its receive buffer.
+    Charged(Bytes),
     Large(Box<BlobWriter>),
     Discarded(FileContent),
 }
@@ -84,6 +89,11 @@ impl OpenPart {
         matches!(self.target, Target::Meta(_))
     }
 
+    /// Returns true if the receive buffer must keep its bytes where they are.
+    pub(super) fn is_in_buffer(&self) -> bool {
+        matches!(self.target, Target::InBuffer(_))
+    }
+
     /// Returns the writer of a file that is too large for the log.
     pub(super) fn writer(&mut self) -> Option<&mut BlobWriter> {
         match &mut self.target {
@@ -102,6 +112,13 @@ impl OpenPart {
         batch: &UploadBatch,
         memory: &mut BufferMemory,
     ) -> Result<(), Error> {
+        if matches!(&self.target, Target::Gathered(gathered) if gathered.is_empty())
+            && buffer
+                .whole_rest()
+                .is_some_and(|rest| rest > BUFFER_MIN_BYTES && rest <= batch.logged_max_bytes())
+        {
+            self.target = Target::InBuffer(buffer.kept());
+        }
         let max_bytes = match &self.target {
             Target::Gathered(gathered) if gathered.len() + bytes > BUFFER_MIN_BYTES => {
                 let is_picture = self.may_be_picture && gathered.len() + bytes > INLINE_MAX_BYTES;
@@ -166,7 +183,7 @@ impl OpenPart {
                 self.target = Target::Large(Box::new(writer));
                 Ok(())
             }
-            Target::Large(_) => {
+            Target::InBuffer(_) | Target::Large(_) => {
                 buffer.skip(bytes);
                 Ok(())
             }
@@ -174,7 +191,11 @@ impl OpenPart {
     }
 
     /// Ends the part with the payload that the receive buffer still holds.
-    pub(super) async fn finish(self, buffer: &mut ReceiveBuffer) -> Result<(PartHead, PartContent), Error> {
+    pub(super) async fn finish(
+        self,
+        buffer: &mut ReceiveBuffer,
+        files: &UserFiles,
+    ) -> Result<(PartHead, PartContent), Error> {
         let stored = match self.target {
             Target::Nowhere => PartContent::Nothing,
             Target::Discarded(content) => PartContent::Discarded(content.finish()),
@@ -185,6 +206,16 @@ impl OpenPart {
                     bytes.shrink_to_fit();
                 }
                 PartContent::Small(bytes)
+            }
+            Target::InBuffer(start) => {
+                // Giving the buffer away copies the rest of the body instead.
+                let bytes = buffer.kept_from(start);
+                if bytes.len() > BUFFER_MIN_BYTES.max(buffer.whole_rest().unwrap_or(0)) {
+                    PartContent::Charged(buffer.give_from(start, files))
+                } else {
+                    metrics::mine().payload_copied.add(bytes.len() as u64);
+                    PartContent::Small(bytes.to_vec())
+                }
             }
             Target::Large(mut writer) => {
                 buffer.write_front(buffer.kept(), &mut writer).await?;

@@ -2,12 +2,13 @@
 
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use filegrid_base::error::Error;
 use filegrid_base::limits::{BLOCK_BYTES, TRANSFER_BUFFER_MAX_BYTES};
 use filegrid_base::uring::AlignedBuf;
 use filegrid_base::{clock, metrics};
 use filegrid_files::limits::BUFFER_MIN_BYTES;
-use filegrid_files::{BlobWriter, BufferMemory};
+use filegrid_files::{BlobWriter, BufferMemory, UploadBatch, UserFiles};
 use filegrid_http::exchange::Exchange;
 
 use super::part::OpenPart;
@@ -32,7 +33,7 @@ const SHRINK_AFTER: Duration = Duration::from_millis(500);
 
 /// Receive buffer for a body.
 ///
-/// Before `at` lies payload of a large part that is not written yet, and after it bytes that are not parsed yet.
+/// Before `at` lies payload that is not written or taken yet, and after it bytes that are not parsed yet.
 pub(super) struct ReceiveBuffer {
     buffer: AlignedBuf,
     memory: BufferMemory,
@@ -48,12 +49,15 @@ pub(super) struct ReceiveBuffer {
 }
 
 impl ReceiveBuffer {
-    pub(super) fn new(expected: Option<u64>, mut memory: BufferMemory) -> Self {
+    /// Creates a buffer that holds the whole body if that fits into the log, and the budget has room.
+    pub(super) fn new(expected: Option<u64>, batch: &UploadBatch, mut memory: BufferMemory) -> Self {
         let remaining = expected.unwrap_or(u64::MAX);
-        let bytes = if remaining <= TINY_BYTES as u64 {
-            TINY_BYTES
-        } else {
-            FIRST_BYTES
+        let bytes = match usize::try_from(remaining) {
+            Ok(..=TINY_BYTES) => TINY_BYTES,
+            Ok(whole) if whole <= batch.logged_max_bytes() => {
+                whole.next_multiple_of(BLOCK_BYTES) + BLOCK_BYTES
+            }
+            _ => FIRST_BYTES,
         };
         Self {
             buffer: AlignedBuf::with_capacity(memory.fit(bytes)),
@@ -88,6 +92,26 @@ impl ReceiveBuffer {
         self.at
     }
 
+    /// Returns the length of the unparsed body, if the buffer has room for all of it.
+    pub(super) fn whole_rest(&self) -> Option<usize> {
+        let remaining = usize::try_from(self.remaining).ok()?;
+        (remaining < self.buffer.capacity() - self.buffer.len()).then(|| self.rest().len() + remaining)
+    }
+
+    /// Returns the parsed bytes from an offset on.
+    pub(super) fn kept_from(&self, start: usize) -> &[u8] {
+        self.buffer.get(start..self.at).unwrap_or_default()
+    }
+
+    /// Works like [`ReceiveBuffer::kept_from`], and gives away the memory instead of copying the bytes.
+    pub(super) fn give_from(&mut self, start: usize, files: &UserFiles) -> Bytes {
+        let whole_rest = self.whole_rest().unwrap_or(0);
+        let front = self.buffer.split_front(std::mem::take(&mut self.at));
+        let memory = std::mem::replace(&mut self.memory, files.buffer_memory());
+        self.resize(whole_rest + 1);
+        memory.share_filled(front).slice(start..)
+    }
+
     /// Writes the first `bytes`, and moves the rest to a new buffer.
     pub(super) async fn write_front(&mut self, bytes: usize, writer: &mut BlobWriter) -> Result<(), Error> {
         if bytes == 0 {
@@ -115,6 +139,7 @@ impl ReceiveBuffer {
         exchange: &mut Exchange,
         part: Option<&mut OpenPart>,
     ) -> Result<bool, Error> {
+        let must_stay = part.as_deref().is_some_and(OpenPart::is_in_buffer);
         let mut writer = part.and_then(OpenPart::writer);
         loop {
             if let Some(writer) = writer.as_deref_mut() {
@@ -126,10 +151,10 @@ impl ReceiveBuffer {
                 if lags {
                     writer.settle().await?;
                 }
-            } else {
+            } else if !must_stay {
                 self.drop_seen();
             }
-            if self.is_slow() {
+            if self.is_slow() && !must_stay {
                 self.resize(TINY_BYTES);
             } else if self.buffer.capacity() == self.buffer.len() {
                 // Only the head of a part can fill a buffer with unparsed bytes, and its length is limited.
