@@ -5,15 +5,16 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use loadtest::profile::Operation;
 use serde::{Deserialize, Serialize};
 
-use crate::metric::{Metric, Rounds, Sample};
+use crate::metric::{self, Metric, Rounds, Sample};
 use crate::rows::{Row, Transfer, Work};
 use crate::servers::{Role, RunningServer, ServerEnvironment, ServerKind, Service};
 use crate::transfer::{self, Round};
-use crate::{disk, listing, memory, network, stream};
+use crate::{disk, disk_limit, listing, memory, network, stream};
 
 /// Divisor of the number of uploads in the warm-up round.
 const WARM_UP_DIVISOR: u64 = 4;
@@ -60,6 +61,8 @@ pub(crate) struct Contest<'a> {
     first_used_bytes: u64,
     /// Most used bytes of the filesystem after any turn of a server.
     peak_used_bytes: u64,
+    /// Limit of the disk in each round of the current row, in MiB/s.
+    disk_limits: BTreeMap<usize, f64>,
     started: usize,
     /// Set by a signal that requests the end.
     interrupted: Arc<AtomicBool>,
@@ -84,6 +87,7 @@ impl<'a> Contest<'a> {
             rounds,
             running: BTreeMap::new(),
             directories: BTreeMap::new(),
+            disk_limits: BTreeMap::new(),
             started: 0,
             interrupted: Arc::clone(interrupted),
         }
@@ -120,6 +124,7 @@ impl<'a> Contest<'a> {
             }),
         };
         self.running.clear();
+        self.disk_limits.clear();
         for directory in std::mem::take(&mut self.directories).values() {
             disk::free(directory).unwrap_or_else(|why| print_progress(&why));
         }
@@ -136,11 +141,24 @@ impl<'a> Contest<'a> {
         self.peak_used_bytes = self.peak_used_bytes.max(disk::used_bytes(&self.place.directory));
     }
 
+    /// Returns the limit of the disk in a round of the current row. The first call in the round measures it.
+    fn disk_limit(&mut self, round: usize) -> Result<f64, String> {
+        if let Some(limit) = self.disk_limits.get(&round) {
+            return Ok(*limit);
+        }
+        let limit = disk_limit::measure(&self.place.directory)?;
+        self.disk_limits.insert(round, limit);
+        Ok(limit)
+    }
+
     /// Runs one round of transfers with one server.
     fn transfer(&mut self, row: &Row, of: Transfer, kind: &ServerKind, round: usize) -> RoundResult {
         if let (Work::Cold(_), Some(directory)) = (row.work, self.directories.get(kind.name)) {
             disk::evict(directory)?;
         }
+        let is_filegrid = matches!(kind.role, Role::Ours | Role::Variant);
+        let needs_limit = is_filegrid && round > 0 && row.shows_disk_limit();
+        let limit = needs_limit.then(|| self.disk_limit(round)).transpose()?;
         let directory = self.place.directory.clone();
         let server = self.server(kind)?;
         let Some(door) = server.door(of.service, of.operation) else {
@@ -162,6 +180,18 @@ impl<'a> Contest<'a> {
             Work::Stream(_) => stream::measure(server, door, of, how),
             _ => transfer::measure(server, door, of, how),
         }?;
+        // This comes first: any other flush, or truncating the files, would spare the server its writes.
+        if is_upload {
+            let flush = if kind.durable {
+                Duration::ZERO
+            } else {
+                disk::flush(&directory)?
+            };
+            metric::add_sustained_rates(&mut sample, flush);
+        }
+        if let Some(limit) = limit {
+            metric::add_disk_share(&mut sample, limit);
+        }
         if let Some((before, after)) = written_before.zip(disk::written_bytes(&directory)) {
             let written = after.saturating_sub(before) as f64;
             sample.insert(Metric::WrittenPerByte, written / (of.bytes * of.requests) as f64);
@@ -260,6 +290,11 @@ impl Entry {
             rounds: Rounds::default(),
             failed: None,
         }
+    }
+
+    /// Returns true if the server flushes at least the content of an upload before the reply.
+    pub(crate) fn flushes(&self) -> bool {
+        self.durable || self.flushes_content_only
     }
 }
 

@@ -3,8 +3,10 @@
 use std::fs::File;
 use std::io;
 use std::path::Path;
+use std::time::Duration;
 
-use rustix::fs::{Advice, fadvise, major, minor, stat, statvfs};
+use loadtest::clock;
+use rustix::fs::{Advice, fadvise, major, minor, stat, statvfs, syncfs};
 
 /// Unit of the statistics of all block devices.
 const SECTOR_BYTES: u64 = 512;
@@ -26,6 +28,15 @@ pub(crate) fn written_bytes(directory: &Path) -> Option<u64> {
     let counters = std::fs::read_to_string(path).ok()?;
     let sectors: u64 = counters.split_whitespace().nth(6)?.parse().ok()?;
     Some(sectors * SECTOR_BYTES)
+}
+
+/// Writes back and flushes the filesystem that contains `directory`, and returns how long that took.
+pub(crate) fn flush(directory: &Path) -> Result<Duration, String> {
+    let begun = clock::now();
+    File::open(directory)
+        .and_then(|opened| Ok(syncfs(opened)?))
+        .map_err(|error| format!("cannot flush the filesystem of {}: {error}", directory.display()))?;
+    Ok(begun.elapsed())
 }
 
 /// Removes the content of all files below a directory from the page cache. It must be on the disk.

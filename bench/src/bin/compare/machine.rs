@@ -10,14 +10,15 @@ use serde::{Deserialize, Serialize};
 
 /// Number of writes of which the flush time is the median.
 const FLUSHES: usize = 101;
-/// Size of the file that shows the bandwidth of the disk.
-const SEQUENTIAL_MIB: u32 = 256;
 
 /// Hardware, kernel and commit of a measurement.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Machine {
     /// Model of the CPU.
     pub(crate) cpu: String,
+    /// True if the CPU has instructions for SHA-256.
+    #[serde(default)]
+    pub(crate) has_sha_instructions: bool,
     /// Number of cores that the benchmark may use.
     pub(crate) cores: usize,
     memory_gib: u64,
@@ -26,8 +27,8 @@ pub(crate) struct Machine {
     congestion_control: String,
     /// Median time to write and flush 4 KiB, in microseconds.
     flush_us: f64,
-    /// Rate of sequential writes, if it was measured.
-    write_mib_s: Option<f64>,
+    /// Limit of the disk for sequential writes, if it was measured.
+    pub(crate) write_mib_s: Option<f64>,
     /// Day of the measurement, as in `2026-12-31`.
     pub(crate) day: String,
     /// Commit of the working directory.
@@ -41,8 +42,10 @@ impl Machine {
     ///
     /// If `directory` is not writable.
     pub(crate) fn inspect(directory: &Path) -> Result<Self, String> {
-        let model = read("/proc/cpuinfo");
-        let model = model.lines().find_map(|line| line.strip_prefix("model name"));
+        let processors = read("/proc/cpuinfo");
+        let model = processors
+            .lines()
+            .find_map(|line| line.strip_prefix("model name"));
         let memory = read("/proc/meminfo");
         let kib = memory.lines().find_map(|line| {
             let size = line.strip_prefix("MemTotal:")?.trim().strip_suffix(" kB")?;
@@ -53,6 +56,7 @@ impl Machine {
                 || "unknown CPU".to_owned(),
                 |model| model.trim_start_matches([':', ' ', '\t']).to_owned(),
             ),
+            has_sha_instructions: lists_sha_instructions(&processors),
             cores: std::thread::available_parallelism().map_or(1, usize::from),
             memory_gib: kib.map_or(0, |kib| (kib + (1 << 19)) >> 20),
             filesystem: first_line(
@@ -68,21 +72,6 @@ impl Machine {
             day: first_line("date", &["-u", "+%Y-%m-%d"]),
             commit: first_line("git", &["describe", "--always", "--dirty"]),
         })
-    }
-
-    /// Measures the rate at which the disk of `directory` writes one large file, as a median of three.
-    ///
-    /// # Errors
-    ///
-    /// If `directory` is not writable.
-    pub(crate) fn measure_bandwidth(&mut self, directory: &Path) -> Result<(), String> {
-        let mut rates = [0.0; 3];
-        for rate in &mut rates {
-            *rate = write_mib_s(directory).map_err(|error| format!("{}: {error}", directory.display()))?;
-        }
-        rates.sort_by(f64::total_cmp);
-        self.write_mib_s = Some(rates[1]);
-        Ok(())
     }
 
     /// Returns the CPU model without trademarks and clock rate, for headings: `Intel Xeon`.
@@ -102,12 +91,22 @@ impl Machine {
             .replace(|letter: char| !letter.is_ascii_alphanumeric(), "-")
     }
 
+    /// Says whether the CPU has SHA instructions, in words that follow its name.
+    pub(crate) fn sha_support(&self) -> &'static str {
+        if self.has_sha_instructions {
+            "with SHA instructions"
+        } else {
+            "without SHA instructions"
+        }
+    }
+
     /// Formats all properties as a sentence.
     pub(crate) fn describe(&self) -> String {
         format!(
-            "{}, {} cores, {} GiB of memory, {} on a disk that flushes 4 KiB in {:.0} µs{}, Linux {}, \
+            "{} {}, {} cores, {} GiB of memory, {} on a disk that flushes 4 KiB in {:.0} µs{}, Linux {}, \
              TCP with {}, on {}, at commit {}",
             self.cpu,
+            self.sha_support(),
             self.cores,
             self.memory_gib,
             self.filesystem,
@@ -139,18 +138,10 @@ fn flush_us(directory: &Path) -> std::io::Result<f64> {
     Ok(times.get(FLUSHES / 2).copied().unwrap_or_default())
 }
 
-fn write_mib_s(directory: &Path) -> std::io::Result<f64> {
-    let path = directory.join("sequential");
-    let (mut file, mebibyte) = (File::create(&path)?, vec![1; 1 << 20]);
-    for _ in 0..SEQUENTIAL_MIB {
-        file.write_all(&mebibyte)?;
-    }
-    // The copy into the page cache is no work of the disk.
-    let begun = clock::now();
-    file.sync_data()?;
-    let rate = f64::from(SEQUENTIAL_MIB) / begun.elapsed().as_secs_f64();
-    std::fs::remove_file(path)?;
-    Ok(rate)
+/// Returns true if the text of `/proc/cpuinfo` has the flag for SHA-256 instructions of x86 or ARM.
+fn lists_sha_instructions(processors: &str) -> bool {
+    let mut words = processors.split_whitespace();
+    words.any(|word| word == "sha_ni" || word == "sha2")
 }
 
 fn read(path: &str) -> String {
@@ -171,6 +162,13 @@ fn first_line(program: &str, arguments: &[&str]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn sha_instructions_are_recognised_by_their_flags() {
+        assert!(lists_sha_instructions("flags\t: avx2 sha_ni bmi2\n"));
+        assert!(lists_sha_instructions("Features\t: aes sha1 sha2\n"));
+        assert!(!lists_sha_instructions("flags\t: avx2 bmi2\n"));
+    }
 
     #[test]
     fn names_are_short() {

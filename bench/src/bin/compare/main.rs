@@ -10,6 +10,8 @@
 mod contest;
 mod delay_line;
 mod disk;
+mod disk_limit;
+mod headlines;
 mod http;
 mod instructions;
 mod listing;
@@ -57,7 +59,7 @@ struct Options {
     /// Only servers whose names begin with one of these, such as filegrid,nginx
     #[arg(long, value_delimiter = ',')]
     servers: Vec<String>,
-    /// Only the transfers of the README and small uploads by SFTP
+    /// Only the main uploads by each protocol, and downloads by HTTP and SFTP; enough for the README
     #[arg(long, conflicts_with = "cluster")]
     short: bool,
     /// Only the pictures, with the servers that flush; for a --directory on a slow disk
@@ -114,6 +116,8 @@ struct Options {
     #[arg(long)]
     instructions: bool,
     /// Show the CPU time of the threads of filegrid under large uploads, pictures and small downloads
+    ///
+    /// The row pictures-sftp runs on a node with eight shards, or with one for each core if the node allows no more.
     #[arg(long, conflicts_with_all = ["cluster", "write"])]
     threads: bool,
     /// Directory in which --instructions keeps the profiles
@@ -133,8 +137,8 @@ struct Options {
     list: bool,
     /// Replace the complete, short or slow-disk run of this machine in bench/results/, and update the pages
     ///
-    /// A complete run deletes the short run of its machine. The README shows the machine of the newest run, and takes
-    /// each line from the newest run of that machine that has it. It ignores runs on a slow disk.
+    /// A complete run deletes the short run of its machine. The README shows the newest run, and ignores runs on a
+    /// slow disk.
     #[arg(long, conflicts_with_all = ["rows", "servers", "check", "cluster", "neighbours", "instructions", "memory"])]
     write: bool,
     /// Remark that --write saves with the run, such as the build profile or the commit of the baseline
@@ -215,7 +219,7 @@ fn main() -> Result<(), String> {
     if rows.is_empty() {
         return Err("no row matches --rows; see compare --list".to_owned());
     }
-    machine.measure_bandwidth(directory)?;
+    machine.write_mib_s = Some(disk_limit::median_of_three(directory)?);
     let servers = servers_of(&there, &missing);
     println!("{}.\n\n{servers}", machine.describe());
     let mut contest = Contest::new(there, place, options.rounds, &interrupted);
@@ -322,8 +326,8 @@ fn measure_programs(options: &Options, place: &ServerEnvironment) -> Result<(), 
             );
         }
         if options.threads {
-            let server = (kind.start)(&place.below(&format!("threads-{}", kind.file_name()))?)?;
-            println!("{}", threads::measure(&server, &options.rows)?);
+            let place = place.below(&format!("threads-{}", kind.file_name()))?;
+            println!("{}", threads::measure(&kind, &place, &options.rows)?);
         }
         if let Some(files) = options.memory {
             let server = (kind.start)(&place.below(&format!("memory-{}", kind.file_name()))?)?;
@@ -371,7 +375,7 @@ fn servers_of(there: &[&ServerKind], missing: &[&ServerKind]) -> String {
 /// Writes the tables of all machines to the docs, and the headlines of the first one to the README.
 fn write_pages() -> Result<(), String> {
     let all = Results::all(Path::new("."))?;
-    let headlines = report::headlines(&all)?;
+    let headlines = headlines::format(&all)?;
     page::write(
         Path::new("docs/performance.md"),
         "results",
@@ -397,5 +401,6 @@ fn place(directory: &Path, options: &Options) -> Result<ServerEnvironment, Strin
         program: options.program.clone(),
         baseline: options.baseline.clone(),
         launcher: Vec::new(),
+        shards: None,
     })
 }

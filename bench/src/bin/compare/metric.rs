@@ -2,6 +2,7 @@
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -15,6 +16,14 @@ pub(crate) enum Metric {
     RequestsPerSecond,
     /// Transferred content, MiB/s.
     MibPerSecond,
+    /// Uploads per second, counted until their bytes are on the disk.
+    SustainedRequestsPerSecond,
+    /// Uploaded content, counted until it is on the disk, MiB/s.
+    SustainedMibPerSecond,
+    /// Limit of the disk in the same round, MiB/s.
+    DiskLimit,
+    /// [`Self::SustainedMibPerSecond`] as a fraction of [`Self::DiskLimit`].
+    DiskShare,
     /// Total duration, in seconds.
     Seconds,
     /// CPU time of the server and its children, in seconds per GiB.
@@ -43,6 +52,10 @@ impl Metric {
         match self {
             Self::RequestsPerSecond => "requests/s",
             Self::MibPerSecond => "MiB/s",
+            Self::SustainedRequestsPerSecond => "sustained requests/s",
+            Self::SustainedMibPerSecond => "sustained MiB/s",
+            Self::DiskLimit => "disk's limit in MiB/s",
+            Self::DiskShare => "share of the limit",
             Self::Seconds => "seconds",
             Self::CpuPerGib => "CPU s/GiB",
             Self::CpuPerRequest => "CPU µs/request",
@@ -56,9 +69,26 @@ impl Metric {
         }
     }
 
+    /// Returns the sustained counterpart of a rate until the reply, and `None` for all other metrics.
+    pub(crate) fn sustained(self) -> Option<Self> {
+        match self {
+            Self::RequestsPerSecond => Some(Self::SustainedRequestsPerSecond),
+            Self::MibPerSecond => Some(Self::SustainedMibPerSecond),
+            _ => None,
+        }
+    }
+
     /// Orders two values so that the better one is first.
     pub(crate) fn rank(self, one: f64, other: f64) -> Ordering {
-        if matches!(self, Self::RequestsPerSecond | Self::MibPerSecond) {
+        if matches!(
+            self,
+            Self::RequestsPerSecond
+                | Self::MibPerSecond
+                | Self::SustainedRequestsPerSecond
+                | Self::SustainedMibPerSecond
+                | Self::DiskLimit
+                | Self::DiskShare
+        ) {
             other.total_cmp(&one)
         } else {
             one.total_cmp(&other)
@@ -68,7 +98,14 @@ impl Metric {
     /// Formats a value for a table.
     pub(crate) fn show(self, value: f64) -> String {
         let digits = match self {
-            Self::RequestsPerSecond | Self::MibPerSecond | Self::P50 | Self::P99 => 0,
+            Self::DiskShare => return format!("{:.0} %", value * 100.0),
+            Self::RequestsPerSecond
+            | Self::MibPerSecond
+            | Self::SustainedRequestsPerSecond
+            | Self::SustainedMibPerSecond
+            | Self::DiskLimit
+            | Self::P50
+            | Self::P99 => 0,
             Self::CpuPerRequest | Self::Memory if value >= 100.0 => 0,
             Self::CpuPerRequest | Self::Memory => 1,
             Self::Seconds if value < 0.1 => 4,
@@ -104,6 +141,27 @@ fn grouped(number: &str) -> String {
 
 /// Values of one round.
 pub(crate) type Sample = BTreeMap<Metric, f64>;
+
+/// Adds the sustained rates of a round of uploads whose bytes were on the disk `flush` after the last reply.
+pub(crate) fn add_sustained_rates(sample: &mut Sample, flush: Duration) {
+    let Some(&seconds) = sample.get(&Metric::Seconds) else {
+        return;
+    };
+    let factor = seconds / (seconds + flush.as_secs_f64());
+    let rates: Sample = sample
+        .iter()
+        .filter_map(|(metric, rate)| Some((metric.sustained()?, rate * factor)))
+        .collect();
+    sample.extend(rates);
+}
+
+/// Adds the limit of the disk, and the share of it that the sustained rate reaches.
+pub(crate) fn add_disk_share(sample: &mut Sample, limit_mib_s: f64) {
+    if let Some(&rate) = sample.get(&Metric::SustainedMibPerSecond) {
+        sample.insert(Metric::DiskLimit, limit_mib_s);
+        sample.insert(Metric::DiskShare, rate / limit_mib_s);
+    }
+}
 
 /// Values of all rounds.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -165,6 +223,25 @@ mod tests {
         }
         assert_eq!(rounds.show(Metric::RequestsPerSecond), "33,000 (1,200–45,679)");
         assert_eq!(rounds.median(Metric::P50), None);
+    }
+
+    #[test]
+    fn sustained_rates_and_the_share_of_the_disk_include_the_flush() {
+        let mut sample = Sample::from([
+            (Metric::Seconds, 1.0),
+            (Metric::RequestsPerSecond, 40.0),
+            (Metric::MibPerSecond, 800.0),
+        ]);
+        let mut expected = sample.clone();
+        expected.extend([
+            (Metric::SustainedRequestsPerSecond, 10.0),
+            (Metric::SustainedMibPerSecond, 200.0),
+            (Metric::DiskLimit, 400.0),
+            (Metric::DiskShare, 0.5),
+        ]);
+        add_sustained_rates(&mut sample, Duration::from_secs(3));
+        add_disk_share(&mut sample, 400.0);
+        assert_eq!(sample, expected);
     }
 
     #[test]

@@ -7,102 +7,45 @@ use crate::metric::Metric;
 use crate::results::{Results, Scope};
 use crate::servers::Role;
 
-/// Lines of the table in the README: row, metric, work and unit.
-const HEADLINES: [(&str, Metric, &str, &str); 13] = [
-    (
-        "pictures-ftp",
-        Metric::RequestsPerSecond,
-        "upload pictures of 300 KB by FTP, 64 cameras at a time",
-        "files/s",
-    ),
-    (
-        "pictures-sftp",
-        Metric::RequestsPerSecond,
-        "the same by SFTP",
-        "files/s",
-    ),
-    (
-        "stream",
-        Metric::MibPerSecond,
-        "upload a steady stream by HTTPS, filegrid's SHA-256 included",
-        "MiB/s",
-    ),
-    (
-        "http-upload-large",
-        Metric::MibPerSecond,
-        "upload 256 MiB by HTTP",
-        "MiB/s",
-    ),
-    (
-        "http-upload-large",
-        Metric::CpuPerGib,
-        "CPU time of that upload, filegrid's SHA-256 included",
-        "s/GiB",
-    ),
-    (
-        "ftp-stor-large",
-        Metric::MibPerSecond,
-        "upload 256 MiB by FTP",
-        "MiB/s",
-    ),
-    (
-        "http-upload-4k",
-        Metric::RequestsPerSecond,
-        "upload files of 4 KiB by HTTP, 16 at a time",
-        "files/s",
-    ),
-    (
-        "http-upload-4k-64",
-        Metric::RequestsPerSecond,
-        "the same, 64 at a time",
-        "files/s",
-    ),
-    (
-        "http-upload-64k",
-        Metric::RequestsPerSecond,
-        "upload files of 64 KiB by HTTP, 16 at a time",
-        "files/s",
-    ),
-    (
-        "http-download-4k",
-        Metric::RequestsPerSecond,
-        "download files of 4 KiB by HTTP, 16 at a time",
-        "files/s",
-    ),
-    (
-        "http-download-64k",
-        Metric::RequestsPerSecond,
-        "download files of 64 KiB by HTTP, 16 at a time",
-        "files/s",
-    ),
-    (
-        "http-download-large",
-        Metric::MibPerSecond,
-        "download 256 MiB by HTTP",
-        "MiB/s",
-    ),
-    (
-        "sftp-get-large",
-        Metric::MibPerSecond,
-        "download 256 MiB by SFTP",
-        "MiB/s",
-    ),
-];
-/// Rows that the README shows only if the run has another server that flushes.
-const STORE_HEADLINES: [&str; 4] = [
-    "http-upload-4k-64",
-    "http-upload-64k",
-    "http-download-4k",
-    "http-download-64k",
-];
+/// Column of a table.
+#[derive(Clone, Copy)]
+struct Column<'a> {
+    measured: &'a RowResults,
+    metric: Metric,
+}
+
+impl Column<'_> {
+    /// Returns true for a rate until the reply that stands beside its sustained rate.
+    fn is_burst_rate(self) -> bool {
+        self.measured.sustained(self.metric).is_some()
+    }
+
+    fn heading(self) -> String {
+        let until = if self.is_burst_rate() {
+            " until the reply"
+        } else {
+            ""
+        };
+        format!("{}, {}{until}", self.measured.row.column, self.metric.title())
+    }
+
+    /// Formats the result of a server, in bold if it wins. Servers do not compete in a burst rate.
+    fn cell(self, server: &str) -> String {
+        let entry = self.measured.entries.iter().find(|entry| entry.server == server);
+        let text = entry.map(|entry| entry.rounds.show(self.metric));
+        let wins = !self.is_burst_rate() && self.measured.is_won_by(self.metric, server);
+        bold_if(wins, text.unwrap_or_default())
+    }
+}
 
 impl RowResults {
     /// Returns the server with the best median among those of some roles, and that median.
-    fn best(&self, metric: Metric, roles: &[Role]) -> Option<(&Entry, f64)> {
+    pub(crate) fn best(&self, metric: Metric, roles: &[Role]) -> Option<(&Entry, f64)> {
         self.best_of(metric, |entry| roles.contains(&entry.role))
     }
 
-    fn best_of(&self, metric: Metric, competes: impl Fn(&Entry) -> bool) -> Option<(&Entry, f64)> {
+    /// Works like [`Self::best`], among the servers that `competes` accepts.
+    pub(crate) fn best_of(&self, metric: Metric, competes: impl Fn(&Entry) -> bool) -> Option<(&Entry, f64)> {
         let entries = self.entries.iter().filter(|entry| competes(entry));
         let medians = entries.filter_map(|entry| Some((entry, entry.rounds.median(metric)?)));
         medians.min_by(|one, other| metric.rank(one.1, other.1))
@@ -114,103 +57,46 @@ impl RowResults {
         self.best(metric, &[Role::Peer]).is_some() && winner.is_some_and(|(entry, _)| entry.server == server)
     }
 
-    /// Formats the result of a server, in bold if it wins.
-    fn cell(&self, metric: Metric, server: &str) -> String {
-        let entry = self.entries.iter().find(|entry| entry.server == server);
-        let text = entry.map(|entry| entry.rounds.show(metric)).unwrap_or_default();
-        bold_if(self.is_won_by(metric, server), text)
+    fn has(&self, metric: Metric) -> bool {
+        self.best_of(metric, |_| true).is_some()
+    }
+
+    /// Returns the sustained counterpart of a rate until the reply, if the results contain it.
+    pub(crate) fn sustained(&self, rate: Metric) -> Option<Metric> {
+        rate.sustained().filter(|sustained| self.has(*sustained))
+    }
+
+    /// Returns the metrics of the row's columns.
+    ///
+    /// Sustained rates replace the rates until the reply, of which the row's main one stays beside them.
+    fn shown_metrics(&self) -> Vec<Metric> {
+        let mut shown = Vec::new();
+        for &metric in self.row.metrics {
+            let sustained = self.sustained(metric);
+            shown.extend(sustained);
+            if sustained.is_none() || self.row.rate() == Some(metric) {
+                shown.push(metric);
+            }
+        }
+        if self.has(Metric::DiskShare) {
+            shown.extend([Metric::DiskLimit, Metric::DiskShare]);
+        }
+        shown
     }
 }
 
-fn bold_if(is_bold: bool, text: String) -> String {
+/// Formats a text in bold, or leaves it as it is.
+pub(crate) fn bold_if(is_bold: bool, text: String) -> String {
     if is_bold { format!("**{text}**") } else { text }
 }
 
 /// Returns the mark of a server that replies before its disk has the bytes, or their name.
-fn mark(entry: &Entry) -> &'static str {
+pub(crate) fn mark(entry: &Entry) -> &'static str {
     match (entry.durable, entry.flushes_content_only) {
         (true, _) => "",
         (false, true) => "†",
         (false, false) => "\\*",
     }
-}
-
-/// Formats the table of the README for the machine of the newest run, with its explanations.
-///
-/// Each line comes from the newest run that has its row. Runs on a slow disk are left out.
-///
-/// # Errors
-///
-/// If there are no results, or a row lacks one of its figures.
-pub(crate) fn headlines(all: &[Results]) -> Result<String, String> {
-    let all: Vec<_> = all.iter().filter(|run| run.scope != Scope::SlowDisk).collect();
-    let machine = &all
-        .first()
-        .ok_or("no saved results; run compare --write")?
-        .machine;
-    let runs = all.iter().filter(|run| run.machine.slug() == machine.slug());
-    let runs: Vec<_> = runs.map(|run| (run, run.measured())).collect();
-    let mut rows = runs.iter().flat_map(|(_, rows)| rows);
-    let has_stores = rows.any(|row| row.entries.iter().any(|entry| entry.flushes_content_only));
-    let mut text = if has_stores {
-        "| work | unit | filegrid | best other server | best one that flushes |\n|---|---|---:|---|---|\n"
-    } else {
-        "| work | unit | filegrid | best other server |\n|---|---|---:|---|\n"
-    }
-    .to_owned();
-    let mut older = None;
-    for (id, metric, work, unit) in HEADLINES {
-        let found = runs.iter().enumerate().find_map(|(age, (run, rows))| {
-            Some((age, run, rows.iter().find(|measured| measured.row.id == id)?))
-        });
-        let Some((age, run, measured)) = found else {
-            continue;
-        };
-        let store = measured.best_of(metric, |entry| {
-            entry.role == Role::Peer && (entry.durable || entry.flushes_content_only)
-        });
-        if STORE_HEADLINES.contains(&id) && store.is_none() {
-            continue;
-        }
-        let figure = |(entry, median): (&Entry, f64)| {
-            let figure = bold_if(measured.is_won_by(metric, &entry.server), metric.show(median));
-            // A comma in a name begins the settings of a variant.
-            let name = entry.server.split(',').next().unwrap_or_default();
-            match entry.role {
-                Role::Peer => format!("{figure} ({name}{})", mark(entry)),
-                Role::Ours | Role::Variant | Role::Floor => figure,
-            }
-        };
-        let [ours, theirs] = [Role::Ours, Role::Peer].map(|role| measured.best(metric, &[role]).map(figure));
-        let (ours, theirs) = ours.zip(theirs).ok_or(format!(
-            "cannot update README.md: no results of {id} with another server"
-        ))?;
-        if age > 0 {
-            older = Some(&run.machine.commit);
-        }
-        let source = if age > 0 { "¹" } else { "" };
-        let _ = write!(text, "| {work}{source} | {unit} | {ours} | {theirs} |");
-        if has_stores {
-            let _ = write!(text, " {} |", store.map(figure).unwrap_or_default());
-        }
-        text.push('\n');
-    }
-    let _ = writeln!(
-        text,
-        "\nMeasured on {} cores ({}), which server and client share; the better figure is bold.\n\
-         \\* This server replies before the disk has an upload, so a power cut can lose it. filegrid replies after.",
-        machine.cores,
-        machine.name()
-    );
-    if text.contains('†') {
-        text.push_str(
-            "† This server flushes the content of an upload before it replies, but not its name.\n",
-        );
-    }
-    if let Some(commit) = older {
-        let _ = writeln!(text, "¹ Measured in an older run, at commit {commit}.");
-    }
-    Ok(text)
 }
 
 /// Formats the sections of all runs.
@@ -239,7 +125,11 @@ fn section(results: &Results) -> String {
 /// Formats the comparison of two servers, a line for each row and metric.
 pub(crate) fn ratio_table(all: &[RowResults], first: &str, second: &str) -> String {
     let mut text = format!("| work | unit | {first} | {second} | times |\n|---|---|---:|---:|---:|\n");
-    for (measured, metric) in columns(all) {
+    for Column { measured, metric } in columns(all).filter(|column| !column.is_burst_rate()) {
+        // Both servers share the measurement of the disk.
+        if metric == Metric::DiskLimit {
+            continue;
+        }
         let medians = [first, second].map(|name| measured.best_of(metric, |entry| entry.server == name));
         if let [Some((_, base)), Some((_, other))] = medians {
             // Writing to a String cannot fail.
@@ -263,16 +153,18 @@ pub(crate) fn tables(all: &[RowResults]) -> String {
     groups.map(table).collect::<Vec<_>>().join("\n")
 }
 
-fn columns(rows: &[RowResults]) -> impl Iterator<Item = (&RowResults, Metric)> {
-    let rows = rows.iter();
-    rows.flat_map(|measured| measured.row.metrics.iter().map(move |metric| (measured, *metric)))
+fn columns(rows: &[RowResults]) -> impl Iterator<Item = Column<'_>> {
+    rows.iter().flat_map(|measured| {
+        let metrics = measured.shown_metrics().into_iter();
+        metrics.map(move |metric| Column { measured, metric })
+    })
 }
 
 fn table(rows: &[RowResults]) -> String {
     let heading = rows.first().map_or("", |measured| measured.row.table);
     let mut text = format!("### {heading}\n\n| server |");
-    for (measured, metric) in columns(rows) {
-        let _ = write!(text, " {}, {} |", measured.row.column, metric.title());
+    for column in columns(rows) {
+        let _ = write!(text, " {} |", column.heading());
     }
     let _ = writeln!(text, "\n|---|{}", "---:|".repeat(columns(rows).count()));
     let mut shown = Vec::new();
@@ -282,8 +174,8 @@ fn table(rows: &[RowResults]) -> String {
         }
         shown.push(&entry.server);
         let _ = write!(text, "| {}{} |", entry.server, mark(entry));
-        for (measured, metric) in columns(rows) {
-            let _ = write!(text, " {} |", measured.cell(metric, &entry.server));
+        for column in columns(rows) {
+            let _ = write!(text, " {} |", column.cell(&entry.server));
         }
         text.push('\n');
     }
@@ -300,14 +192,15 @@ fn table(rows: &[RowResults]) -> String {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use std::path::Path;
+    use std::time::Duration;
 
     use super::*;
-    use crate::metric::Sample;
-    use crate::rows;
+    use crate::metric::{self, Sample};
+    use crate::{headlines, rows};
 
-    fn measured(id: &str, rates: &[(&str, Role, f64)]) -> RowResults {
+    pub(crate) fn measured(id: &str, rates: &[(&str, Role, f64)]) -> RowResults {
         let row = rows::all().into_iter().find(|row| row.id == id).unwrap();
         let entries = rates.iter().map(|(name, role, rate)| {
             let mut entry = Entry::new(name, *role, *role == Role::Ours);
@@ -355,36 +248,29 @@ mod tests {
         );
     }
 
-    fn saved() -> Vec<Results> {
+    pub(crate) fn saved() -> Vec<Results> {
         Results::all(&Path::new(env!("CARGO_MANIFEST_DIR")).join("..")).unwrap()
     }
 
     #[test]
-    fn the_readme_shows_servers_that_flush_and_marks_lines_of_an_older_run() {
-        let complete = saved()
-            .into_iter()
-            .find(|run| run.scope == Scope::Complete)
-            .unwrap();
-        let rates = [
-            ("filegrid", Role::Ours, 9.0),
-            ("peer", Role::Peer, 8.0),
-            ("store", Role::Peer, 1.0),
-        ];
-        let mut row = measured("http-upload-4k", &rates);
-        row.entries[2].flushes_content_only = true;
-        let short = Results::new(
-            complete.machine.clone(),
-            String::new(),
-            String::new(),
-            Scope::Short,
-            vec![row],
-        );
-        let text = headlines(&[short, complete]).unwrap();
-        assert!(
-            text.contains("16 at a time | files/s | **9** | 8 (peer\\*) | 1 (store†) |\n"),
-            "{text}"
-        );
-        assert!(text.contains("| the same, 64 at a time¹ |"), "{text}");
+    fn servers_compete_in_the_sustained_rate_and_only_filegrid_has_a_share_of_the_disk() {
+        let mut measured = measured("http-upload-large", &[]);
+        for (name, role, rate, flush_s) in
+            [("filegrid", Role::Ours, 300.0, 0), ("peer", Role::Peer, 800.0, 3)]
+        {
+            let mut sample = Sample::from([(Metric::Seconds, 1.0), (Metric::MibPerSecond, rate)]);
+            metric::add_sustained_rates(&mut sample, Duration::from_secs(flush_s));
+            if role == Role::Ours {
+                metric::add_disk_share(&mut sample, 400.0);
+            }
+            let mut entry = Entry::new(name, role, role == Role::Ours);
+            entry.rounds.add(sample);
+            measured.entries.push(entry);
+        }
+        let text = tables(&[measured]);
+        let headings = "| upload, sustained MiB/s | upload, MiB/s until the reply |";
+        let lines = "| filegrid | **300** | 300 |  | 400 | 75 % |\n| peer\\* | 200 | 800 |  |  |  |\n";
+        assert!(text.contains(headings) && text.ends_with(lines), "{text}");
     }
 
     #[test]
@@ -397,7 +283,7 @@ mod tests {
             Results::new(machine, String::new(), String::new(), Scope::SlowDisk, vec![row]),
         );
         assert!(section(&all[0]).contains(", slow disk\n"));
-        assert_eq!(headlines(&all), headlines(&saved()));
+        assert_eq!(headlines::format(&all), headlines::format(&saved()));
     }
 
     #[test]
@@ -408,7 +294,7 @@ mod tests {
         );
         assert!(page.contains(&sections(&saved())), "run compare --pages");
         assert!(
-            readme.contains(&headlines(&saved()).unwrap()),
+            readme.contains(&headlines::format(&saved()).unwrap()),
             "run compare --pages"
         );
     }

@@ -7,6 +7,8 @@ use crate::servers::Service;
 
 const KIB: u64 = 1 << 10;
 const MIB: u64 = 1 << 20;
+/// Size up to which a file is small.
+const SMALL_MAX_BYTES: u64 = 64 * KIB;
 /// Size of a large file.
 const LARGE_BYTES: u64 = 256 * MIB;
 
@@ -29,6 +31,28 @@ impl Row {
     /// Returns a description that is clear without the table.
     pub(crate) fn title(&self) -> String {
         format!("{}: {}", self.table, self.column)
+    }
+
+    /// Returns the rate until the reply by which the row is judged, if it has a rate.
+    pub(crate) fn rate(&self) -> Option<Metric> {
+        let mut metrics = self.metrics.iter().copied();
+        metrics.find(|metric| metric.sustained().is_some())
+    }
+
+    /// Returns true if the row measures uploads.
+    pub(crate) fn is_upload(&self) -> bool {
+        match self.work {
+            Work::Transfer(of) | Work::Distant(of) | Work::Cold(of) | Work::Stream(of) => {
+                of.operation == Operation::Upload
+            }
+            Work::Listing { .. } | Work::StartUp | Work::Idle | Work::Connections(..) => false,
+        }
+    }
+
+    /// Returns true if the disk's bandwidth can limit the row: pictures and large uploads without a distant link.
+    pub(crate) fn shows_disk_limit(&self) -> bool {
+        self.is_upload()
+            && matches!(self.work, Work::Transfer(of) | Work::Stream(of) if of.bytes > SMALL_MAX_BYTES)
     }
 }
 
@@ -78,7 +102,7 @@ pub(crate) struct Transfer {
 impl Transfer {
     /// Returns the same work with fewer small files. Pictures and large files stay as they are.
     pub(crate) fn divided_by(self, divisor: u64) -> Self {
-        let divisor = if self.bytes <= 64 * KIB { divisor } else { 1 };
+        let divisor = if self.bytes <= SMALL_MAX_BYTES { divisor } else { 1 };
         Self {
             files: self.files.div_ceil(divisor),
             requests: self.requests.div_ceil(divisor),
@@ -184,7 +208,7 @@ pub(crate) fn of_clusters() -> Vec<Row> {
     rows
 }
 
-/// Returns the rows of a short run: the transfers of the README, and small uploads by SFTP.
+/// Returns the rows of a short run: the main uploads by each protocol, and downloads by HTTP and SFTP.
 pub(crate) fn short() -> Vec<Row> {
     with_ids(&[
         "http-upload-large",
@@ -196,10 +220,11 @@ pub(crate) fn short() -> Vec<Row> {
         "http-download-64k",
         "stream",
         "ftp-stor-large",
+        "sftp-put-large",
         "sftp-get-large",
-        "sftp-put-4k",
         "pictures-sftp",
         "pictures-ftp",
+        "pictures-http",
     ])
 }
 
@@ -391,6 +416,15 @@ fn others() -> Vec<Row> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn large_uploads_the_stream_and_pictures_show_the_limit_of_the_disk() {
+        let rows = all().into_iter().filter(Row::shows_disk_limit);
+        let ids: Vec<_> = rows.map(|row| row.id).collect();
+        let large = ["http-upload-large", "stream", "ftp-stor-large", "sftp-put-large"];
+        let pictures = ["pictures-sftp", "pictures-ftp", "pictures-http", "pictures-https"];
+        assert_eq!(ids, [large, pictures].concat());
+    }
 
     #[test]
     fn rows_have_unique_ids_and_titles() {

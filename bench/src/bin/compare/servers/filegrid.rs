@@ -134,6 +134,9 @@ fn launch(
         .args(["--admin", admin, "--metrics", "off", "--data"])
         .arg(&data)
         .envs(settings.iter().copied());
+    if let Some(shards) = place.shards {
+        command.env("FILEGRID_SHARDS", shards.to_string());
+    }
     let mut process = Process::start(&mut command, &place.directory)?;
     let ports = data.join("ports.json");
     let ports: Value = process.wait_for("ports", || {

@@ -134,6 +134,8 @@ pub(crate) struct ServerEnvironment {
     pub(crate) baseline: Option<PathBuf>,
     /// Command that runs `filegrid` in its own process, such as a profiler; usually empty.
     pub(crate) launcher: Vec<OsString>,
+    /// Number of shards of a single node of filegrid; `None` selects its default.
+    pub(crate) shards: Option<u8>,
 }
 
 impl ServerEnvironment {
