@@ -125,7 +125,7 @@ impl Shared {
         self.peers.is_none() || self.login.registry().current().cluster_version() >= Level::V0_4
     }
 
-    /// Sends a session to the shard of its association, or relays it to the home node.
+    /// Sends a session to a shard of this node, or relays it to the home node.
     ///
     /// Returns false if no session can start.
     pub(super) fn start(self: &Arc<Self>, start: SessionStart) -> bool {
