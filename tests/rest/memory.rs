@@ -2,7 +2,7 @@
 //!
 //! They read the node's own count. `bench/overload/costs.py` measures the memory of the process.
 
-use filegrid_harness::{Connection, Server, poll_eq, poll_for, random_bytes};
+use filegrid_harness::{Connection, Server, blobs, poll_eq, poll_for, random_bytes};
 
 const RECEIVED: &str = "filegrid_payload_received_bytes_total{protocol=\"http\"}";
 /// End of the form that [`begin_upload`] begins.
@@ -100,6 +100,29 @@ fn the_file_of_a_short_form_stays_in_its_charged_receive_buffer() {
         assert!(server.metric(COPIED) - before < 1.0, "{length} bytes");
         poll_eq!(server.buffer_bytes(), 0);
     }
+}
+
+#[test]
+#[ignore = "slow"]
+fn stalled_short_forms_leave_the_large_buffers_to_others() {
+    const COUNT: usize = 170;
+    let server = Server::start();
+    let begin = |_| {
+        let mut connection = begin_upload(&server, 500_000);
+        connection.send(&[b'x'; 1500]);
+        connection
+    };
+    let _stalled: Vec<_> = (0..COUNT).map(begin).collect();
+    poll_for(
+        || server.metric(RECEIVED),
+        |bytes| *bytes >= (COUNT * 1400) as f64,
+    );
+    poll_for(
+        || server.buffer_bytes(),
+        |bytes| *bytes <= (48 << 20) + COUNT * SMALLEST_BYTES,
+    );
+    server.put("/picture", &random_bytes(300_000, 1));
+    assert_eq!(blobs(server.data()).len(), 0);
 }
 
 #[test]

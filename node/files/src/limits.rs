@@ -32,8 +32,8 @@ pub(crate) const REQUEST_FREE_BYTES: usize = 8 << 10;
 pub(crate) const BUFFERS_MAX_BYTES: usize = 256 << 20;
 /// Part of `BUFFERS_MAX_BYTES` that one association may use: 80 fast transfers, and 600 others.
 pub(crate) const BUFFERS_ASSOCIATION_MAX_BYTES: usize = 160 << 20;
-/// Part of that memory which the long queues of fast uploads leave. Three of them fit, and others have four buffers.
-pub(crate) const QUEUES_RESERVED_BYTES: usize = BUFFERS_ASSOCIATION_MAX_BYTES - (48 << 20);
+/// Part of that memory which long queues and buffers for whole files leave. The rest holds three long queues.
+pub(crate) const BUFFERS_RESERVED_BYTES: usize = BUFFERS_ASSOCIATION_MAX_BYTES - (48 << 20);
 /// Smallest buffer of a transfer, which is not charged.
 pub const BUFFER_MIN_BYTES: usize = 16 << 10;
 /// Part of the budget that downloads leave, for the smallest buffers of 2,048 more over TLS.

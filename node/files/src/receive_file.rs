@@ -141,10 +141,13 @@ pub(crate) async fn receive(
         Filled::Full if is_first => store.logged_max_bytes(files.association()),
         Filled::Full | Filled::Ended | Filled::Broken(_) => INLINE_MAX_BYTES,
     };
-    if matches!(filled, Filled::Full) {
-        // One more block shows if the file ends at the limit.
-        let capacity = memory.fit(logged_max_bytes + BLOCK_BYTES);
-        if capacity > buffer.capacity() {
+    // One more block shows if the file ends at the limit.
+    let whole_bytes = logged_max_bytes + BLOCK_BYTES;
+    // Taking the largest buffer at once saves a copy.
+    let is_at_once = matches!(filled, Filled::Full) && memory.fit_if_plenty(whole_bytes);
+    for capacity in [if is_at_once { whole_bytes } else { MIDDLE_BYTES }, whole_bytes] {
+        if matches!(filled, Filled::Full) && capacity > buffer.capacity() && memory.fit(capacity) == capacity
+        {
             let mut larger = AlignedBuf::with_capacity(capacity);
             larger.append(&buffer);
             buffer = larger;

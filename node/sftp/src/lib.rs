@@ -11,7 +11,7 @@
 //! | `relay`, `reply_timeout` | sessions that run on the home node, and the timeout for its replies |
 //! | `session_input`, `queued_request`, `flow_control` | received bytes to queued requests, within limits |
 //! | `reply_buffers` | reused memory of large replies |
-//! | `service`, `session`, `pending_changes` | sessions, each on the shard that owns its association |
+//! | `service`, `session`, `pending_changes` | sessions, and the choice of their shards |
 //! | `path_requests`, `handle_requests` | requests by path and by handle |
 //! | `handles`, `read_handle`, `dir_handle`, `write_handle` | open files and directories |
 //! | `scp` | the original SCP protocol (`scp -O`) |

@@ -1,4 +1,4 @@
-//! SFTP session, on the shard that owns the account's association.
+//! SFTP session, on a shard of the node that has the account's association.
 
 use std::pin::pin;
 use std::rc::Rc;

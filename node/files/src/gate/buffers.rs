@@ -17,7 +17,7 @@ use filegrid_tree::AssociationId;
 
 use super::{SharedGate, UserFiles};
 use crate::limits::{
-    BUFFER_MIN_BYTES, BUFFERS_ASSOCIATION_MAX_BYTES, QUEUES_RESERVED_BYTES, SLOW_DOWNLOADS_BYTES,
+    BUFFER_MIN_BYTES, BUFFERS_ASSOCIATION_MAX_BYTES, BUFFERS_RESERVED_BYTES, SLOW_DOWNLOADS_BYTES,
 };
 
 /// Size of a buffer for a small file, and one block to detect that more follows.
@@ -55,6 +55,21 @@ impl BufferMemory {
     /// A smaller size is a multiple of [`BLOCK_BYTES`].
     pub fn fit(&mut self, wanted: usize) -> usize {
         self.fit_leaving(wanted, 0)
+    }
+
+    /// Charges memory that only saves time. Returns false, and keeps the charge, unless most of the budget is free.
+    ///
+    /// So clients that stall with such memory never take the buffers that others need.
+    pub fn fit_if_plenty(&mut self, bytes: usize) -> bool {
+        if bytes <= self.bytes {
+            self.shrink_to(bytes);
+        } else if self
+            .share
+            .grow_leaving(bytes - self.bytes, BUFFERS_RESERVED_BYTES)
+        {
+            self.set_bytes(bytes);
+        }
+        self.bytes == bytes
     }
 
     /// Works like [`BufferMemory::fit`], and leaves room for the smallest buffers of further downloads.
@@ -116,12 +131,7 @@ impl BufferMemory {
 
 impl QueueMemory for BufferMemory {
     fn resize(&mut self, bytes: usize) -> bool {
-        if bytes <= self.bytes {
-            self.shrink_to(bytes);
-        } else if self.share.grow_leaving(bytes - self.bytes, QUEUES_RESERVED_BYTES) {
-            self.set_bytes(bytes);
-        }
-        self.bytes == bytes
+        self.fit_if_plenty(bytes)
     }
 }
 
@@ -155,7 +165,7 @@ mod tests {
             share: budget.share(AssociationId::NIL),
             bytes: 0,
         };
-        let usable_bytes = BUFFERS_ASSOCIATION_MAX_BYTES - QUEUES_RESERVED_BYTES;
+        let usable_bytes = BUFFERS_ASSOCIATION_MAX_BYTES - BUFFERS_RESERVED_BYTES;
         let mut queue = new();
         assert!(queue.resize(usable_bytes) && !queue.resize(usable_bytes + 1));
         assert!(!new().resize(1));

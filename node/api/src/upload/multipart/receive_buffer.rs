@@ -49,13 +49,14 @@ pub(super) struct ReceiveBuffer {
 }
 
 impl ReceiveBuffer {
-    /// Creates a buffer that holds the whole body if that fits into the log, and the budget has room.
+    /// Creates a buffer that holds the whole body if that fits into the log, and memory is plentiful.
     pub(super) fn new(expected: Option<u64>, batch: &UploadBatch, mut memory: BufferMemory) -> Self {
         let remaining = expected.unwrap_or(u64::MAX);
+        let size_for_all = |body: usize| body.next_multiple_of(BLOCK_BYTES) + BLOCK_BYTES;
         let bytes = match usize::try_from(remaining) {
             Ok(..=TINY_BYTES) => TINY_BYTES,
-            Ok(whole) if whole <= batch.logged_max_bytes() => {
-                whole.next_multiple_of(BLOCK_BYTES) + BLOCK_BYTES
+            Ok(body) if body <= batch.logged_max_bytes() && memory.fit_if_plenty(size_for_all(body)) => {
+                size_for_all(body)
             }
             _ => FIRST_BYTES,
         };
