@@ -19,7 +19,9 @@ const _: () = assert!(TRANSFER_BUFFER_MAX_BYTES.is_multiple_of(BLOCK_BYTES));
 pub(crate) const POOLED_MIN_BYTES: usize = 32 << 10;
 /// Size of the pool. Only pages in use take memory, and further buffers get small pages.
 pub(crate) const POOL_MAX_BYTES: usize = 256 << 20;
-/// Shortest time between two releases of its unused pages. A new page costs as much as receiving its bytes.
+/// Shortest time between two releases of its unused pages.
+///
+/// A new page costs as much as receiving its bytes.
 pub(crate) const POOL_RELEASE_INTERVAL: Duration = Duration::from_secs(10);
 /// Aligned memory outside of the pool that a thread keeps for reuse: a burst of small uploads.
 pub(crate) const SPARE_BUFFERS_MAX_BYTES: usize = 4 << 20;

@@ -32,7 +32,9 @@ pub(crate) const REQUEST_FREE_BYTES: usize = 8 << 10;
 pub(crate) const BUFFERS_MAX_BYTES: usize = 256 << 20;
 /// Part of `BUFFERS_MAX_BYTES` that one association may use: 80 fast transfers, and 600 others.
 pub(crate) const BUFFERS_ASSOCIATION_MAX_BYTES: usize = 160 << 20;
-/// Part of that memory which long queues and buffers for whole files leave. The rest holds three long queues.
+/// Part of that memory which long queues and buffers for whole files leave.
+///
+/// The rest holds three long queues.
 pub(crate) const BUFFERS_RESERVED_BYTES: usize = BUFFERS_ASSOCIATION_MAX_BYTES - (48 << 20);
 /// Smallest buffer of a transfer, which is not charged.
 pub const BUFFER_MIN_BYTES: usize = 16 << 10;

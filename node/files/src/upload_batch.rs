@@ -116,7 +116,7 @@ impl UploadBatch {
         self.add_logged(bytes, has_memory).await
     }
 
-    /// Works like [`UploadBatch::add_small`] for bytes that [`BufferMemory`](crate::BufferMemory) has charged.
+    /// Works like [`UploadBatch::add_small`] for bytes that are charged as a buffer already.
     ///
     /// # Errors
     ///

@@ -28,7 +28,9 @@ pub(crate) struct Local {
     /// Name under which the store holds the version if it was replaced.
     #[serde(skip)]
     pub(crate) held_as: Option<String>,
-    /// True if a person has retried the job while it was uncertain. Only its row needs that, as `isChecked`.
+    /// True if a person has retried the job while it was uncertain.
+    ///
+    /// Only its row needs that, as `isChecked`.
     #[serde(skip)]
     pub(crate) was_retried: bool,
 }
@@ -61,7 +63,9 @@ pub(crate) struct Remote {
     pub(crate) is_fetched: bool,
 }
 
-/// The source in a job's row, which has the keys of both kinds. Only a local source has a `version` above 0.
+/// The source in a job's row, which has the keys of both kinds.
+///
+/// Only a local source has a `version` above 0.
 #[derive(Deserialize)]
 struct SourceFields {
     #[serde(flatten)]

@@ -27,12 +27,16 @@ use crate::limits::{
     BLOB_QUEUE_MIN_COUNT,
 };
 
-/// A write or a flush that has begun. One that has failed is kept, so that the blob can never be synced.
+/// A write or a flush that has begun.
+///
+/// One that has failed is kept, so that the blob can never be synced.
 type Started = MaybeDone<LocalBoxFuture<'static, io::Result<()>>>;
 
 /// Memory for the buffers of an upload that queue beyond the few that it may always have.
 pub trait QueueMemory {
-    /// Charges so many bytes in all. Returns false, and keeps the charge, if the budget has no room for more.
+    /// Charges so many bytes in all.
+    ///
+    /// Returns false, and keeps the charge, if the budget has no room for more.
     fn resize(&mut self, bytes: usize) -> bool;
 }
 
@@ -217,7 +221,7 @@ impl BlobWriter {
         self
     }
 
-    /// Works like [`BlobWriter::for_upload`] for the small blobs of a simulation, which has no memory budget.
+    /// Works like [`BlobWriter::for_upload`] for a simulation, which has small blobs and no budget.
     #[cfg(any(test, feature = "simulation"))]
     #[must_use]
     pub fn for_simulated_upload(self) -> Self {

@@ -91,9 +91,11 @@ pub(crate) const PURGE_STEP_ENTRIES: usize = 1000;
 pub const QUARANTINE_S: u64 = 72 * 3600;
 /// Buffers of a large blob that may always be written or hashed while the next one is filled.
 pub(crate) const BLOB_QUEUE_MIN_COUNT: usize = 3;
-/// The same while the memory budget has room. With 16 MiB, neither the disk nor the hash waits for the other.
+/// The same while the memory budget has room.
+///
+/// With 16 MiB, neither the disk nor the hash waits for the other.
 pub(crate) const BLOB_QUEUE_MAX_COUNT: usize = 31;
-/// Bytes of an upload after which a flush begins beside its writes, so that the last flush has little to do.
+/// Bytes of an upload after which an early flush begins, so that the last one has little to do.
 pub(crate) const BLOB_FLUSH_BYTES: u64 = 8 << 20;
 /// Buffers of a blob that a computing thread hashes in one turn: some milliseconds.
 pub(crate) const HASH_TURN_MAX_COUNT: usize = 8;

@@ -141,7 +141,9 @@ impl<'a> Contest<'a> {
         self.peak_used_bytes = self.peak_used_bytes.max(disk::used_bytes(&self.place.directory));
     }
 
-    /// Returns the limit of the disk in a round of the current row. The first call in the round measures it.
+    /// Returns the limit of the disk in a round of the current row.
+    ///
+    /// The first call in the round measures it.
     fn disk_limit(&mut self, round: usize) -> Result<f64, String> {
         if let Some(limit) = self.disk_limits.get(&round) {
             return Ok(*limit);

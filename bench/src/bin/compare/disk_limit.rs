@@ -27,7 +27,9 @@ struct Pattern {
     flush_bytes: usize,
 }
 
-/// Patterns of which the fastest counts. Some disks gain most from large writes, and others from early flushes.
+/// Patterns of which the fastest counts.
+///
+/// Some disks gain most from large writes, and others from early flushes.
 const PATTERNS: [Pattern; 2] = [
     Pattern {
         threads: 8,
@@ -72,7 +74,9 @@ pub(crate) fn median_of_three(directory: &Path) -> Result<f64, String> {
     Ok(rates[1])
 }
 
-/// Writes and flushes a new file, and returns the rate in MiB/s. Preparing the file and the content does not count.
+/// Writes and flushes a new file, and returns the rate in MiB/s.
+///
+/// Preparing the file and the content does not count.
 fn write_file(path: &Path, pattern: Pattern) -> io::Result<f64> {
     let file = create_preallocated(path)?;
     let buffers: Vec<_> = (0..pattern.threads * pattern.buffers_per_write)

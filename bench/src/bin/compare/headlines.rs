@@ -53,7 +53,7 @@ impl<'a> Line<'a> {
         self.ours / self.theirs
     }
 
-    /// Returns the rate until the reply of the best server without a flush, as a multiple of filegrid's rate.
+    /// Returns the best rate until the reply of a server without a flush, divided by filegrid's rate.
     fn burst_factor(&self) -> Option<f64> {
         let never_flushes = |entry: &Entry| entry.role == Role::Peer && !entry.flushes();
         let (_, burst) = self.measured.best_of(self.reply_rate, never_flushes)?;
@@ -84,7 +84,9 @@ impl<'a> Line<'a> {
     }
 }
 
-/// Formats the table of the README from the newest run, with its explanations. Runs on a slow disk are left out.
+/// Formats the table of the README from the newest run, with its explanations.
+///
+/// Runs on a slow disk are left out.
 ///
 /// # Errors
 ///

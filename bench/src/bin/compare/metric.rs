@@ -142,7 +142,7 @@ fn grouped(number: &str) -> String {
 /// Values of one round.
 pub(crate) type Sample = BTreeMap<Metric, f64>;
 
-/// Adds the sustained rates of a round of uploads whose bytes were on the disk `flush` after the last reply.
+/// Adds the sustained rates of uploads whose bytes were on the disk `flush` after the last reply.
 pub(crate) fn add_sustained_rates(sample: &mut Sample, flush: Duration) {
     let Some(&seconds) = sample.get(&Metric::Seconds) else {
         return;

@@ -49,7 +49,7 @@ impl Row {
         }
     }
 
-    /// Returns true if the disk's bandwidth can limit the row: pictures and large uploads without a distant link.
+    /// Returns true if the disk can limit the row: pictures and large uploads without a distant link.
     pub(crate) fn shows_disk_limit(&self) -> bool {
         self.is_upload()
             && matches!(self.work, Work::Transfer(of) | Work::Stream(of) if of.bytes > SMALL_MAX_BYTES)

@@ -14,7 +14,7 @@ use crate::transfer::{self, Round};
 const SPREAD_ROW: &str = "pictures-sftp";
 /// Number of shards that the node of [`SPREAD_ROW`] is asked to start.
 const SPREAD_SHARDS: u8 = 8;
-/// Factor for the uploads of [`SPREAD_ROW`], so that the CPU time of the logins does not hide a busy shard.
+/// Factor for the uploads of [`SPREAD_ROW`], so that the logins do not hide a busy shard.
 const SPREAD_FACTOR: u64 = 10;
 /// Rows that are measured without `--rows`.
 const ROWS: [&str; 4] = ["stream", "pictures-https", "http-download-4k", SPREAD_ROW];
@@ -35,7 +35,9 @@ struct Usage {
     total_seconds: f64,
 }
 
-/// Runs one round of some transfers, each on a new node, and returns a table. `asked` has beginnings of row IDs.
+/// Runs one round of some transfers, each on a new node, and returns a table.
+///
+/// `asked` has beginnings of row IDs.
 ///
 /// # Errors
 ///

@@ -180,7 +180,9 @@ impl AlignedBuf {
         buffer_pool::release_unused();
     }
 
-    /// Returns a second buffer that reads the same memory. A change of either buffer copies its bytes first.
+    /// Returns a second buffer that reads the same memory.
+    ///
+    /// A change of either buffer copies its bytes first.
     #[must_use]
     pub fn share(&mut self) -> Self {
         let shared = match &self.memory.owner {
@@ -194,7 +196,9 @@ impl AlignedBuf {
         }
     }
 
-    /// Returns the blocks behind the bytes in use to the pool. A buffer outside of the pool keeps its capacity.
+    /// Returns the blocks behind the bytes in use to the pool.
+    ///
+    /// A buffer outside of the pool keeps its capacity.
     pub fn shrink_to_fit(&mut self) {
         if let Owner::Pool(part) = &mut self.memory.owner {
             self.memory.capacity = self.len.max(1).next_multiple_of(BLOCK_BYTES);

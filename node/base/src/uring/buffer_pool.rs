@@ -1,4 +1,4 @@
-//! Memory of all large buffers of the process: one range of huge pages, from which each buffer borrows a part.
+//! Pool of huge pages, from which each large buffer of the process borrows a part.
 //!
 //! A disk gets a buffer from here as one piece of memory, and reusing it costs no page fault. A virtual disk writes
 //! such memory twice as fast as scattered small pages. Without huge pages, only the reuse remains.
@@ -26,7 +26,7 @@ struct Pool {
 
 struct State {
     free: FreeRanges,
-    /// Time at which the first part came back after the last release; `None` if there is nothing to release.
+    /// Time at which the first part came back after the last release; `None` if none has.
     returned_at: Option<Instant>,
 }
 

@@ -57,7 +57,9 @@ impl BufferMemory {
         self.fit_leaving(wanted, 0)
     }
 
-    /// Charges memory that only saves time. Returns false, and keeps the charge, unless most of the budget is free.
+    /// Charges memory that only saves time.
+    ///
+    /// Returns false, and keeps the charge, unless most of the budget is free.
     ///
     /// So clients that stall with such memory never take the buffers that others need.
     pub fn fit_if_plenty(&mut self, bytes: usize) -> bool {

@@ -25,7 +25,7 @@ pub(super) enum Stage {
 pub(super) enum ListingKind {
     /// Objects that the listing lacks are written again.
     Repair,
-    /// Such objects stay missing, unless a conflict shows that the data of the node is older than the target.
+    /// Such objects stay missing, unless a conflict shows that the node's data is older than the target.
     Check,
     /// A repair after a search: recovered files have objects that the mirror does not know yet.
     Adoption,

@@ -1,4 +1,4 @@
-//! Finds the files whose objects may differ: by events, and by comparisons with the rows of the objects.
+//! Finds the files whose objects may differ, by events and by comparisons.
 
 use std::ops::ControlFlow;
 

@@ -46,7 +46,9 @@ pub(super) enum ModeState {
 }
 
 impl ModeState {
-    /// Drops a running listing, so that the next one starts from its beginning. A refresh notices that by its number.
+    /// Drops a running listing, so that the next one starts from its beginning.
+    ///
+    /// A refresh notices that by its number.
     pub(super) fn drop_listing(&mut self) {
         match self {
             Self::OneWay(state) => state.listing = None,

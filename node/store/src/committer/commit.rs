@@ -243,7 +243,7 @@ impl Committer {
         Ok(ResolvedChange { change, usage })
     }
 
-    /// Appends a resolved change, its rows of consumers and its inline blobs to the current batch, and queues it.
+    /// Appends a resolved change with its rows and inline blobs to the current batch, and queues it.
     pub(super) fn append(
         &self,
         resolved: ResolvedChange,

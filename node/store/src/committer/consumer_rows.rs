@@ -55,7 +55,9 @@ impl Committer {
         Ok(applied)
     }
 
-    /// Runs rules in a transaction, and waits until its rows are durable and applied. Returns false without rows.
+    /// Runs rules in a transaction, and waits until its rows are durable and applied.
+    ///
+    /// Returns false without rows.
     async fn transact(
         &self,
         rules: impl Fn(&mut Transaction<'_>) -> Result<(), StoreError>,

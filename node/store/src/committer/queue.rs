@@ -77,7 +77,7 @@ pub(super) enum Queued {
     },
 }
 
-/// The queue, with the overlays through which a [`Transaction`](super::transaction::Transaction) reads it.
+/// The queue, with the overlays through which a transaction reads it.
 #[derive(Default)]
 pub(super) struct Queue {
     /// Entries whose batches are not applied yet, oldest first, each with the number of its batch.

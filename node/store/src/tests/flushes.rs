@@ -1,4 +1,4 @@
-//! Tests that pictures share the flushes of the log, that large uploads flush early, and that both survive power cuts.
+//! Tests the flushes of pictures and of large uploads, and that both survive power cuts.
 
 use filegrid_base::limits::BLOCK_BYTES;
 use filegrid_base::uring::AlignedBuf;

@@ -232,7 +232,9 @@ pub(crate) fn check_unused(transaction: &Transaction<'_>, used: Option<&KeyUse>)
     Ok(())
 }
 
-/// Uses up the key of a source, if it has one. `published` ends the upload whose file the change publishes.
+/// Uses up the key of a source, if it has one.
+///
+/// `published` ends the upload whose file the change publishes.
 pub(super) fn use_up_by_change(
     transaction: &mut Transaction<'_>,
     source: &ChangeSource,

@@ -58,7 +58,7 @@ impl OffloadedBlobs {
     }
 }
 
-/// Refuses new files that refer to offloaded blobs, and notes the blobs that the change with `sequence` offloads.
+/// Refuses new files that refer to offloaded blobs, and notes the blobs that a change offloads.
 pub(super) fn guard_blobs(
     offloaded: &OffloadedBlobs,
     command: &Command,
