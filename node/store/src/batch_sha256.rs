@@ -18,7 +18,7 @@ use crate::{Store, sha256_of};
 
 /// Kernel of this CPU, if it has one that works.
 static KERNEL: LazyLock<Option<Kernel>> = LazyLock::new(|| tested(Kernel::detect()?));
-/// Kernel for few files, and for the shortest ones: hashing is too little of their work to justify AVX-512.
+/// Kernel for few files, and for the shortest ones, whose hashing does not justify AVX-512.
 static NARROW_KERNEL: LazyLock<Option<Kernel>> = LazyLock::new(|| tested(Kernel::detect_narrow()?));
 
 fn tested(kernel: Kernel) -> Option<Kernel> {
