@@ -12,17 +12,20 @@ const SMALLEST_BYTES: usize = 16 << 10;
 /// Longest file that stays in memory until it is complete.
 const INLINE_BYTES: usize = 128 << 10;
 
-/// Sends the head of an upload, up to the first byte of its file.
-fn begin_upload(server: &Server, file_bytes: usize) -> Connection {
+/// Returns the head of an upload, up to the first byte of its file.
+fn upload_head(server: &Server, file_bytes: usize) -> String {
     let part = "--b0\r\nContent-Disposition: form-data; name=\"f\"; filename=\"file\"\r\n\r\n";
-    let head = format!(
+    format!(
         "POST /api/upload HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer {}\r\n\
          Content-Type: multipart/form-data; boundary=b0\r\nContent-Length: {}\r\n\r\n{part}",
         server.token,
         part.len() + file_bytes + FORM_END.len()
-    );
+    )
+}
+
+fn begin_upload(server: &Server, file_bytes: usize) -> Connection {
     let mut connection = server.connect();
-    connection.send(head.as_bytes());
+    connection.send(upload_head(server, file_bytes).as_bytes());
     connection
 }
 
@@ -88,8 +91,9 @@ fn the_file_of_a_short_form_stays_in_its_charged_receive_buffer() {
     for length in [20_000, 65_536, 300_000, 500_000] {
         let bytes = random_bytes(length, 4);
         let before = server.metric(COPIED);
-        let mut upload = begin_upload(&server, length);
-        upload.send(&bytes[..length / 2]);
+        let mut upload = server.connect();
+        // In one piece, because a pause before the first byte of the file would shrink the buffer.
+        upload.send(&[upload_head(&server, length).as_bytes(), &bytes[..length / 2]].concat());
         poll_for(
             || server.buffer_bytes(),
             |charged| (length..length + 9000).contains(charged),
