@@ -82,6 +82,8 @@ await withBrowser(async (browser) => {
   const day = new Date(Number(/period=(\d+)/.exec(await page.locator(".bars a").nth(20).getAttribute("href"))[1]));
   await page.locator(".bars a").nth(20).click();
   await page.getByRole("link", { name: `/globex/in/order-${day.toISOString().slice(0, 10)}-1.xml` }).first().click();
+  // The events of the day have finished jobs too, so such a row does not show that the timeline has replaced them.
+  await page.getByText("This is the timeline of").waitFor();
   await page.getByRole("row").filter({ hasText: "Job done" }).waitFor();
   await checkState(page, "timeline of a file");
   await goTo(page, "Flows");
