@@ -154,6 +154,7 @@ const OF_JOBS: &str = "
     POST /webhooks/{id}/replay
     GET POST /mirrors
     GET PATCH DELETE /mirrors/{id}
+    POST /mirrors/bucket/preview
     GET /mirrors/{id}/missing
     GET /mirrors/{id}/conflicts
     POST /mirrors/{id}/verify

@@ -168,6 +168,65 @@ fn the_mode_needs_rights_a_fitting_target_and_a_directory_of_its_own() {
 
 #[test]
 #[ignore = "slow"]
+fn a_preview_counts_objects_only_for_those_who_may_create_the_mirror() {
+    const PREVIEW: &str = "/mirrors/bucket/preview";
+    let site = Site::start();
+    let node = &site.node;
+    let preview = |changes: Value| node.json(&node.token, PREVIEW, &site.settings(&changes)).json();
+    for key in ["p/sub/b.csv", "pq/c", ".filegrid/held/d"] {
+        site.s3.store.insert(key, b"1").unwrap();
+    }
+    for (changes, count) in [
+        (json!({}), 2),
+        (json!({"prefix": ""}), 3),
+        (json!({"prefix": "q"}), 0),
+        (json!({"exclude": ["*.csv"]}), 1),
+    ] {
+        let expected = json!({"objects": count, "hasMore": false, "error": null});
+        assert_eq!(preview(changes), expected);
+    }
+    assert_eq!(get(node, "/mirrors")["items"], json!([]));
+
+    let reader = node.user("mirror.manage file.read file.list", "/");
+    for mode in ["bucket", "copy"] {
+        let settings = site.settings(&json!({"mode": mode}));
+        assert_eq!(outcome(&node.json(&reader, PREVIEW, &settings)), "missing-scope");
+    }
+    let below = node.user("mirror.manage file.read file.list file.create file.delete", "/d");
+    let settings = site.settings(&json!({}));
+    let refused = node.json(&below, PREVIEW, &settings);
+    assert!(refused.status >= 400);
+    assert_eq!(
+        outcome(&refused),
+        outcome(&node.json(&below, "/mirrors", &settings))
+    );
+    let settings = site.settings(&json!({"prefix": "p/../q"}));
+    site.expect("POST", PREVIEW, &settings, "invalid-field prefix");
+
+    site.s3
+        .fail(|_, _, _| Some(Ok(refuse("403 Forbidden", "AccessDenied"))));
+    let failed = preview(json!({}));
+    assert!(
+        failed["objects"].is_null() && failed["error"].is_string(),
+        "{failed}"
+    );
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_overlap_says_whether_another_prefix_can_work() {
+    for (prefix, advice) in [("", "no prefix is free"), ("p", "neither inside nor above")] {
+        let site = Site::start();
+        site.attach(&json!({"prefix": prefix}));
+        let second = site.settings(&json!({"path": "/e", "prefix": "p/q"}));
+        let refused = site.node.json(&site.node.token, "/mirrors", &second);
+        assert_eq!(outcome(&refused), "invalid-field prefix");
+        assert!(refused.text().contains(advice), "{}", refused.text());
+    }
+}
+
+#[test]
+#[ignore = "slow"]
 fn the_place_contains_no_files_of_other_roots_or_associations() {
     let site = Site::start();
     let share = |fields: Value| site.admin("POST", "/admin/targets", &with(site.s3.target.clone(), &fields));

@@ -7,12 +7,14 @@ use filegrid_base::error::Error;
 use filegrid_common::registry::{Registry, Resource, ResourceKind};
 use filegrid_flows::find_flow_at;
 use filegrid_http::exchange::Exchange;
+use filegrid_lifecycle::mirrors::preview::preview_bucket;
 use filegrid_lifecycle::mirrors::{MirrorMode, MirrorRequest, MirrorSettings, MirroredFiles, find_overlap};
+use filegrid_targets::ObjectPlace;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::json::{Fields, write_fields};
+use super::json::{Fields, settings_of, write_fields};
 use super::kind::{NoCredentials, OperatorRole, ResourceSettings, SettingsContext};
 use super::targets::check_stores_objects;
 use crate::limits::MISSING_OBJECTS_PAGE_COUNT;
@@ -45,6 +47,7 @@ impl ResourceSettings for MirrorSettings {
             })
         };
         vec![
+            rules.user("POST", "/mirrors/bucket/preview", preview),
             rules.paged().user(GET, "/mirrors/{id}/missing", list_missing),
             rules.paged().user(GET, "/mirrors/{id}/conflicts", list_conflicts),
             rules.user("POST", "/mirrors/{id}/refresh", refresh),
@@ -95,8 +98,15 @@ impl ResourceSettings for MirrorSettings {
         }
         match find_overlap(context.registry, context.association, context.id, self) {
             None => Ok(()),
+            Some(other) if uses_whole_target(context, other, self.target) == Some(true) => {
+                Err(Error::BadRequest(format!(
+                    "prefix: the mirror {other} uses the whole target, so no prefix is free; choose a target in \
+                     another bucket or directory, or first give that mirror a prefix of its own"
+                )))
+            }
             Some(other) => Err(Error::BadRequest(format!(
-                "prefix: the mirror {other} writes the same objects, perhaps by another target; choose another prefix"
+                "prefix: the mirror {other} writes the same objects, perhaps by another target; choose a prefix that \
+                 is neither inside nor above the prefix of that mirror"
             ))),
         }
     }
@@ -122,6 +132,34 @@ impl ResourceSettings for MirrorSettings {
         let missing = missing.transpose()?.map_or_else(Vec::new, |page| page.items);
         write_fields(&json!({ "missingObjects": missing }))
     }
+}
+
+/// Returns true if the objects of a mirror can lie anywhere in a target; `None` if either is unknown.
+fn uses_whole_target<C>(context: &SettingsContext<'_, C>, mirror: Uuid, target: Uuid) -> Option<bool> {
+    let place_of = |id: Uuid| {
+        let resource = context.registry.usable_resource(context.association, id)?;
+        ObjectPlace::of_target(resource, context.association)
+    };
+    let mirror = context.registry.resource(context.association, mirror)?;
+    let settings = settings_of::<MirrorSettings>(mirror).ok()?;
+    let used = place_of(settings.target)?.join(&settings.prefix);
+    Some(used.key_of(&place_of(target)?).is_some())
+}
+
+/// Counts the objects that a new bucket mirror would adopt, for a caller who may create that mirror.
+async fn preview(api: &Api, exchange: &mut Exchange, principal: Rc<Principal>) -> Result<(), Error> {
+    let mut resources = api.resources(&principal);
+    // A preview has no effects to confirm.
+    resources.is_confirmed = true;
+    let mut request = resources.read_request::<MirrorSettings>(exchange).await?;
+    // The other modes need fewer rights, and show no objects to their creators.
+    request
+        .settings
+        .insert("mode".to_owned(), json!(MirrorMode::Bucket));
+    let mut mirror = resources.empty::<MirrorSettings>(Uuid::new_v4());
+    resources.apply::<MirrorSettings>(&mut mirror, request)?;
+    let counted = preview_bucket(&api.engines.lifecycle.context.targets, &mirror).await?;
+    api.json_of(exchange, &counted).await
 }
 
 /// Lists the files whose objects are missing or outdated, with the reasons.

@@ -30,6 +30,7 @@ mod missing_files;
 mod one_way;
 mod pace;
 mod phase;
+pub mod preview;
 mod progress;
 mod reading;
 mod round_gate;
