@@ -1,8 +1,11 @@
 // An administrator stores a folder in the S3 bucket whose fields are in the variable TARGET.
 
+import assert from "node:assert";
 import { execFileSync } from "node:child_process";
-import { act, press, send } from "./browser.mjs";
-import { row, until, url } from "./files_customer.mjs";
+import { act, press, send, tokenOf } from "./browser.mjs";
+import { PASSWORD, row, until, url } from "./files_customer.mjs";
+
+const ADOPTION = "Show the bucket's files in this folder?";
 
 export async function storeInBucket(admin) {
   const { page, customer } = admin;
@@ -13,14 +16,33 @@ export async function storeInBucket(admin) {
   change("PUT", "old.csv");
   const token = await customer.tokenWith("target.manage mirror.manage");
   await send("POST", `${url}/targets`, token, target);
+  await customer.addAccount("reader", { chroot: "/orders", accessRights: "RO" });
+  await customer.addAccount("sender", { chroot: "/orders", accessRights: "WO" });
+  await customer.addAccount("stranger", { chroot: "/ord" });
+  const annasToken = await tokenOf(url, `anna@${customer.key}`, PASSWORD);
+  await customer.post("/shares", { paths: ["/orders"], description: "Catalogue" }, annasToken);
 
   await page.goto(`${url}/#/`);
   await row(page, "orders").click({ button: "right" });
   await page.getByRole("menuitem", { name: "Store in a bucket" }).click();
   await admin.sees("the bucket keeps their only copy");
   await admin.check("form of a bucket");
-  await admin.fill({ "Folder in the bucket": "in" });
+  const prefix = admin.dialog.getByLabel("Folder in the bucket");
+  assert.equal(await prefix.inputValue(), "orders");
+  await admin.fill({ Folder: "/orders/2027" });
+  assert.equal(await prefix.inputValue(), "orders/2027");
+  await admin.fill({ "Folder in the bucket": "in", Folder: "/orders" });
+  assert.equal(await prefix.inputValue(), "in");
   await press(admin.dialog, "Create");
+  await admin.sees("1 file in the bucket would appear in /orders.");
+  await admin.sees("only your own links");
+  assert.deepEqual(await admin.dialog.locator("li").allTextContents(), ["anna", "reader", "/orders (Catalogue)"]);
+  await admin.check("question about the objects of a bucket");
+  await admin.answer(ADOPTION, "Cancel");
+  await admin.sees("Nothing was saved.");
+  assert.deepEqual((await send("GET", `${url}/mirrors`, token)).items, []);
+  await press(admin.dialog, "Create");
+  await admin.answer(ADOPTION, "Show the files");
   await admin.soon(admin.sees("Up to date"));
   await admin.sees("Cached on this server");
 
@@ -48,4 +70,13 @@ export async function storeInBucket(admin) {
   await admin.sees("It downloads all of them");
   await admin.answer("Save this change?", "Save");
   await admin.soon(admin.sees("Keep its copy"));
+
+  await admin.open("Mirrors");
+  await admin.submit("Store in a bucket", { Folder: "/in/more" });
+  await admin.sees("The mirror of /orders uses “in”.");
+  // No object has this prefix, so only the overlap with the ordinary mirror needs an answer.
+  await admin.fill({ "Folder in the bucket": "more" });
+  await press(admin.dialog, "Create");
+  await admin.answer("Save this change?", "Save");
+  await admin.soon(admin.sees("Cached on this server"));
 }

@@ -2,6 +2,7 @@
 
 import { formatNumber, formatSize, visibleName } from "/web/format.js";
 import { timeOf } from "/web/table.js";
+import { namesOf } from "./bucket_adoption.js";
 import { storageSetting } from "./common_settings.js";
 import { folderParts } from "./folder_control.js";
 import { wordsOf } from "./resource_words.js";
@@ -98,7 +99,7 @@ export const BUCKET_FORM = {
   settings: (at) => [
     { name: "path", isRequired: true, isNarrow: true, fault: "pathFault", ...folderParts(at.site) },
     { ...storageSetting(at, undefined, ({ kind }) => ["s3", "azure", "gcs"].includes(kind)), isNarrow: true },
-    { name: "prefix" },
+    { name: "prefix", follow: ({ path }) => namesOf(path).join("/") },
     HAS_WRITERS,
   ],
   prepare: (body) => ({ mode: "bucket", refreshSeconds: null, ...body }),

@@ -2,9 +2,10 @@
 
 import { call } from "/web/api.js";
 import { FieldError } from "/web/form_dialog.js";
-import { formatDuration, formatNumber, formatSize } from "/web/format.js";
+import { formatDuration, formatNumber, formatSize, visibleName } from "/web/format.js";
 import { Table, timeOf, twoLines } from "/web/table.js";
 import { showToast } from "/web/toasts.js";
+import { confirmAdoption, namesOf, overlap } from "./bucket_adoption.js";
 import { BUCKET_FORM, BUCKET_SETTINGS, bucketFacts, bucketLossOf, bucketStateOf } from "./bucket_mirrors.js";
 import { EXCLUDE, MATCH, relatedName, storageSetting } from "./common_settings.js";
 import { folderParts } from "./folder_control.js";
@@ -50,6 +51,14 @@ const say = wordsOf("mirrors", {
   overlapText: [
     "One mirror would copy files that another stores in a bucket. It downloads all of them, which a cloud may bill.",
     "Ein Spiegel würde Dateien kopieren, die ein anderer im Bucket speichert. Er lädt alle herunter, was kosten kann.",
+  ],
+  targetIsTaken: [
+    "The mirror of {path} uses this whole target. Choose another target, or first give that mirror a folder there.",
+    "Der Spiegel von {path} belegt das ganze Ziel. Wählen Sie ein anderes, oder geben Sie ihm dort erst einen Ordner.",
+  ],
+  prefixIsTaken: [
+    "The mirror of {path} uses “{prefix}”. Choose a folder that is neither inside nor above it.",
+    "Der Spiegel von {path} belegt „{prefix}“. Wählen Sie einen Ordner, der weder darin noch darüber liegt.",
   ],
   current: ["Up to date", "Aktuell"],
   copying: ["Copying", "Kopiert"],
@@ -135,8 +144,35 @@ function lossOf(before, after) {
   return [differs("mode") && say("dropsKeptText"), isNarrowed && say("dropsUncoveredText")].filter(Boolean).join(" ");
 }
 
+/**
+ * Returns advice for a refused prefix if the user sees the mirror that overlaps it, or else the error.
+ * @param {any} error
+ * @param {Item} wanted
+ * @param {Collection} at
+ */
+async function adviceFor(error, { id, target, prefix }, at) {
+  if (error.code !== "invalid-field" || error.field !== "prefix") return error;
+  const { items } = await at.requests.list(1).catch(() => ({ items: /** @type {Item[]} */ ([]) }));
+  const names = namesOf(prefix ?? "");
+  const other = items.find((one) => one.id !== id && one.target === target && overlap(namesOf(one.prefix), names));
+  if (!other) return error;
+  const key = namesOf(other.prefix).length === 0 ? "targetIsTaken" : "prefixIsTaken";
+  return new FieldError("prefix", visibleName(say(key, other)));
+}
+
 /** @type {NonNullable<import("./resource_types.js").Resource["submit"]>} */
 async function submit(body, mirror, at) {
+  try {
+    const isNewBucket = !mirror && body.mode === "bucket";
+    if (isNewBucket && !(await confirmAdoption(body, at))) throw new FieldError("", say("notSaved"));
+    return await save(body, mirror, at);
+  } catch (error) {
+    throw await adviceFor(error, { ...mirror, ...body }, at);
+  }
+}
+
+/** @type {(body: Item, mirror: Item | undefined, at: Collection) => Promise<any>} */
+async function save(body, mirror, at) {
   const [method, route] = mirror ? ["PATCH", at.routeOf(mirror.id)] : ["POST", at.site.route];
   return call(method, route, body).catch(async (error) => {
     if (error.code !== "confirmation-required" || error.field !== "path") throw error;
