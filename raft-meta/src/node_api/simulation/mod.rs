@@ -37,6 +37,7 @@ use crate::raft::Client;
 use crate::raft::tests::hosts::{MEMBERS, SimCluster};
 use crate::raft::tests::net::SimTransport;
 use crate::raft::tests::play::play;
+use crate::state_machine::StateMachine as _;
 
 /// IDs of the nodes.
 const NODES: [u64; 2] = [101, 102];
@@ -175,17 +176,26 @@ impl World {
             start: Start::default(),
         };
         self.hosts.settle(&enter.encode().unwrap()).await;
+        self.wait_for_equal_positions().await;
+    }
+
+    /// Waits until all members have applied the same entries.
+    ///
+    /// A command that a node has abandoned may arrive at any time, and the leader applies it first.
+    async fn wait_for_equal_positions(&self) {
+        let position = |id| self.hosts.machine(id).applied().unwrap();
+        let deadline = Instant::now() + Duration::from_secs(60);
+        while (2..=MEMBERS).any(|id| position(id) != position(1)) {
+            assert!(Instant::now() < deadline, "members stay at different positions");
+            sleep(Duration::from_millis(10)).await;
+        }
     }
 
     fn check(&self) -> Counted {
         let stores: Vec<_> = (1..=MEMBERS).map(|id| self.hosts.machine(id)).collect();
         let all: Vec<_> = stores
             .iter()
-            .map(|machine| {
-                let mut rows = check::rows(&machine.store().view());
-                rows.0.remove(&b"m"[..]);
-                rows
-            })
+            .map(|machine| check::rows(&machine.store().view()))
             .collect();
         assert!(all.iter().all(|other| *other == all[0]), "members differ");
         let nodes = self.nodes.iter();
