@@ -177,6 +177,10 @@ pub struct Log {
     lacking: Notify,
     /// False after a failed attempt to make a segment.
     making: Cell<bool>,
+    /// Held while a segment is made or removed.
+    maintaining: futures::lock::Mutex<()>,
+    /// True once [`Log::close`] has begun. No further segment is made or removed.
+    is_closing: Cell<bool>,
     /// True while the disk is so full that the log keeps no spare segments.
     is_space_short: Cell<bool>,
     /// Time since which the oldest unfinished write has waited.
@@ -293,10 +297,15 @@ impl Log {
 
     /// Waits until all appended records are durable, syncs them, and returns the end of the log.
     ///
+    /// Also ends the work of [`Log::maintain`].
+    ///
     /// # Errors
     ///
     /// The failure that has fenced the log.
     pub async fn close(&self) -> Result<Position, LogError> {
+        // A file operation that the stop cancels may reach only some replicas, which then need a catch-up.
+        self.is_closing.set(true);
+        drop(self.maintaining.lock().await);
         self.moved
             .until(|| {
                 let state = self.state.borrow();

@@ -195,13 +195,11 @@ impl Recovered {
         // The longest segments stay in the reserve.
         ready.sort_by_key(|segment| Reverse(segment.bytes));
         let used_bytes = sealed.values().map(|segment| u64::from(segment.bytes)).sum();
-        let bytes = options.next_segment_bytes(used_bytes);
+        let zeros = (options.next_segment_bytes(used_bytes), Blocks::Written);
         let mut highest = highest;
         let active = match ready.pop() {
             Some(segment) => segment,
-            None => match segments::make(&disk, &directory, highest + 1, (bytes, Blocks::Written), &options)
-                .await
-            {
+            None => match segments::make(&disk, &directory, highest + 1, zeros, &options, || false).await {
                 Ok(segment) => {
                     highest += 1;
                     segment
@@ -250,6 +248,8 @@ impl Recovered {
             work: Notify::default(),
             lacking: Notify::default(),
             making: Cell::new(false),
+            maintaining: futures::lock::Mutex::new(()),
+            is_closing: Cell::new(false),
             is_space_short: Cell::new(false),
             writing_since: Cell::new(None),
             made: Notify::default(),

@@ -89,12 +89,15 @@ pub(super) enum Blocks {
 }
 
 /// Makes a segment of `bytes`. All its blocks are durable before the file gets its final name.
+///
+/// Fails, and leaves no file, if `is_cancelled` returns true between two writes.
 pub(super) async fn make(
     disk: &Rc<dyn Disk>,
     directory: &Path,
     number: u32,
     (bytes, blocks): (u32, Blocks),
     options: &LogOptions,
+    is_cancelled: impl Fn() -> bool,
 ) -> Result<Segment, LogError> {
     let path = directory.join(segment_name(number));
     let fresh = fresh_name(directory, number);
@@ -102,7 +105,7 @@ pub(super) async fn make(
     let _ = disk.remove(&fresh).await;
     let file = disk.open(&fresh, OpenHow::CREATE).await;
     let file = file.map_err(failed("create", &fresh))?;
-    if let Err(error) = fill(&file, bytes, blocks).await {
+    if let Err(error) = fill(&file, bytes, blocks, is_cancelled).await {
         // An unfinished segment would take the space that others need.
         let _ = disk.remove(&fresh).await;
         return Err(failed("fill", &fresh)(error));
@@ -120,7 +123,12 @@ fn fresh_name(directory: &Path, number: u32) -> PathBuf {
     directory.join(format!("{number:016}.new"))
 }
 
-async fn fill(file: &Rc<dyn DiskFile>, bytes: u32, blocks: Blocks) -> std::io::Result<()> {
+async fn fill(
+    file: &Rc<dyn DiskFile>,
+    bytes: u32,
+    blocks: Blocks,
+    is_cancelled: impl Fn() -> bool,
+) -> std::io::Result<()> {
     file.allocate(0, u64::from(bytes)).await?;
     // Some filesystems allocate only by writes.
     if blocks == Blocks::Allocated && file.size()? == u64::from(bytes) {
@@ -130,6 +138,9 @@ async fn fill(file: &Rc<dyn DiskFile>, bytes: u32, blocks: Blocks) -> std::io::R
     let mut zeros = AlignedBuf::with_capacity(ZEROS_BYTES);
     zeros.resize_zeroed(ZEROS_BYTES);
     while at < bytes {
+        if is_cancelled() {
+            return Err(std::io::ErrorKind::Interrupted.into());
+        }
         zeros.truncate(bytes - at);
         let length = zeros.len();
         let (written, back) = file.write_at(zeros, at as u64).await;
@@ -148,20 +159,23 @@ impl Log {
         let mut failing = false;
         self.making.set(true);
         loop {
-            self.lacking
-                .until(|| (self.has_too_few_ready() || self.has_too_many_ready()).then_some(()))
-                .await;
+            let has_work =
+                || !self.is_closing.get() && (self.has_too_few_ready() || self.has_too_many_ready());
+            self.lacking.until(|| has_work().then_some(())).await;
+            let maintaining = self.maintaining.lock().await;
             let done = if self.has_too_many_ready() {
                 self.remove_one().await
             } else {
                 self.make_one().await
             };
+            drop(maintaining);
             match done {
                 Ok(()) if std::mem::take(&mut failing) => {
                     self.making.set(true);
                     tracing::info!(directory = %self.directory.display(), "making segments works again");
                 }
                 Ok(()) => {}
+                Err(_) if self.is_closing.get() => {}
                 Err(error) => {
                     self.making.set(false);
                     self.made.notify();
@@ -216,6 +230,7 @@ impl Log {
             number,
             (bytes, blocks),
             &self.options,
+            || self.is_closing.get(),
         )
         .await?;
         let mut state = self.state.borrow_mut();

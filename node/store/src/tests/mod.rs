@@ -31,6 +31,7 @@ mod archive;
 mod bin;
 mod cases;
 mod checksums;
+mod clean_stop;
 mod client;
 mod copies;
 mod damage;
