@@ -242,6 +242,27 @@ impl FileOp {
         is_blob(self.path())
     }
 
+    /// Returns true if replicas count as equal although only some of them have executed the operation.
+    ///
+    /// They then differ in an orphan, or in a directory that the store creates again before each use. The jobs that
+    /// move blobs to these directories are aborted by a stop.
+    pub(crate) fn may_stay_unfinished(&self) -> bool {
+        let is_in = |directory: &str| self.path().iter().nth(1).is_some_and(|name| name == directory);
+        match self {
+            _ if self.is_on_blob() => true,
+            Self::CreateDir(_) => is_in("quarantine") || is_in("damaged"),
+            Self::Remove(_) => is_in("quarantine"),
+            // A blob that returns from the quarantine has a row.
+            Self::Rename(..)
+            | Self::Create(_)
+            | Self::SyncDir(_)
+            | Self::Sync(_)
+            | Self::Write { .. }
+            | Self::Allocate { .. }
+            | Self::Truncate { .. } => false,
+        }
+    }
+
     /// Returns true if the store relies on the operation only after a later sync, which it waits for.
     pub(crate) fn precedes_sync(&self) -> bool {
         match self {
@@ -464,6 +485,23 @@ mod tests {
         ];
         assert_eq!(read_rows(&bytes).unwrap().entries, expected);
         assert!(read_rows(&bytes[..bytes.len() - 1]).is_none());
+    }
+
+    #[test]
+    fn only_operations_on_orphans_and_their_directories_may_stay_unfinished() {
+        let orphan = PathBuf::from("shard-00/quarantine/1.2");
+        let blob = PathBuf::from("shard-00/blobs/ab/cd/1");
+        for (op, expected) in [
+            (FileOp::CreateDir("shard-00/quarantine".into()), true),
+            (FileOp::CreateDir("shard-00/damaged".into()), true),
+            (FileOp::Rename(blob.clone(), orphan.clone()), true),
+            (FileOp::Remove(orphan.clone()), true),
+            (FileOp::Rename(orphan, blob), false),
+            (FileOp::CreateDir("shard-00/log".into()), false),
+            (FileOp::Remove("shard-00/log/1.seg".into()), false),
+        ] {
+            assert_eq!(op.may_stay_unfinished(), expected, "{op:?}");
+        }
     }
 
     #[test]

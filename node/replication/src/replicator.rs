@@ -67,7 +67,7 @@ pub(crate) struct Replicator {
     /// Lowest free space of a required replica, and its node.
     lowest_space: [AtomicU64; 2],
     late_contacts: AtomicU64,
-    /// Operations on files other than blobs that may have reached only some replicas.
+    /// Operations that all replicas need, and that may have reached only some of them.
     unfinished: AtomicU64,
 }
 
@@ -182,9 +182,9 @@ impl Replicator {
         }
     }
 
-    /// Counts an operation as unfinished until the result is called. A blob that differs is only an orphan.
+    /// Counts an operation as unfinished until the result is called, unless it may stay so.
     pub(crate) fn track(&self, op: &FileOp) -> impl FnOnce() + use<'_> {
-        let count = u64::from(!op.is_on_blob());
+        let count = u64::from(!op.may_stay_unfinished());
         self.unfinished.fetch_add(count, Ordering::AcqRel);
         move || {
             self.unfinished.fetch_sub(count, Ordering::AcqRel);

@@ -95,7 +95,8 @@ fn the_first_seeds_lose_nothing() {
 #[ignore = "slow"]
 fn groups_lose_nothing_and_answer_in_time() {
     // In 286 a backup is the first to end a stall of all disks. In 973 waiting uploads occupy all clients.
-    play_all(seeds(20).chain([286, 973]), |seed| {
+    // In 184 a drain interrupts the sweep of a new primary.
+    play_all(seeds(20).chain([184, 286, 973]), |seed| {
         drop(assert_survives(seed, &Fault::ALL))
     });
 }
@@ -322,7 +323,7 @@ fn notices_a_row_without_its_name() {
 #[ignore = "slow"]
 fn notices_a_catch_up_without_the_names_of_the_learner() {
     assert_noticed(
-        1,
+        2,
         Mistake::Break(Rule::NamesOfLearner),
         &[Fault::CutAt(Trap::Removal)],
         DIFFERENCE,
@@ -349,7 +350,7 @@ fn notices_a_journal_without_the_files_of_running_uploads() {
 #[test]
 #[ignore = "slow"]
 fn notices_a_sync_that_overtakes_a_write() {
-    assert_noticed(1, Mistake::Break(Rule::SyncCoversWrites), &[Fault::Blackout], "");
+    assert_noticed(0, Mistake::Break(Rule::SyncCoversWrites), &[Fault::Blackout], "");
 }
 
 #[test]

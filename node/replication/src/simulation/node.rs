@@ -84,9 +84,11 @@ impl Node {
             report.send(Ok(())).unwrap();
             let mut running = JoinSet::new();
             let mut maintenance = std::pin::pin!(maintain(&service.store, &committer, &shared, &term));
+            let saving = tokio::sync::Mutex::new(());
             let mut saves = Box::pin(async {
                 loop {
                     sleep(Duration::from_millis(250)).await;
+                    let _saving = saving.lock().await;
                     let _ = service.store.save_synced_epoch().await;
                 }
             });
@@ -100,7 +102,14 @@ impl Node {
                     Some(job) = received.recv() => drop(running.spawn_local(job(service.clone()))),
                 }
             };
-            drop((received, saves));
+            drop(received);
+            // A real node completes a save that has begun, too.
+            tokio::select! {
+                biased;
+                _ = saving.lock() => {}
+                () = &mut saves => {}
+            }
+            drop(saves);
             let _ = timeout(drain, running.join_all()).await;
             match committer.close().await {
                 Ok(end) => shared.starts.close(&local_disk(), vec![end]).await.is_ok(),
