@@ -21,7 +21,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 use crate::hand_over::Seal;
 use crate::journal::Mark;
-use crate::limits::{CHUNK_BYTES, PAYLOAD_MAX_BYTES, REQUEST_MAX_BYTES};
+use crate::limits::{PAYLOAD_MAX_BYTES, REQUEST_MAX_BYTES};
 
 /// Feature of a greeting that asks for the position of the replica.
 pub(crate) const POSITION: &str = "position";
@@ -381,9 +381,7 @@ impl Frame {
         let request = (json_bytes > 0)
             .then(|| serde_json::from_slice(&json))
             .transpose()?;
-        // A thread reuses only buffers of the same capacity.
-        let capacity = payload_bytes.next_power_of_two().min(CHUNK_BYTES);
-        let mut payload = AlignedBuf::with_capacity(capacity.max(payload_bytes));
+        let mut payload = AlignedBuf::with_capacity(payload_bytes);
         payload.resize_to_fill(payload_bytes);
         fill(&mut payload).await?;
         Ok(Self {

@@ -18,7 +18,7 @@
 //! | `open_file`, `file_reader`, `blob_reader`, `hot_files`, `memory_file` | reading files; small ones in memory |
 //! | `verifier`, `read_check`, `damaged_content` | checksums during reads; known damage |
 //! | `remote_content`, `references` | content at storage targets; the index of such files |
-//! | `client`, `staged_content`, `file_stream`, `chunk_buffers` | access from threads that are no shards |
+//! | `client`, `staged_content`, `file_stream` | access from threads that are no shards |
 //! | `event_log`, `notices`, `consumer` | stored events; events that are not stored; rows of consumers |
 //! | `history` | the rows of events, and the search in them |
 //! | `resumable`, `usage` | unfinished uploads; stored bytes and quotas |
@@ -37,7 +37,6 @@ mod blob_index;
 mod blob_reader;
 mod cached_content;
 mod checksums;
-mod chunk_buffers;
 mod client;
 mod committer;
 mod committer_requests;
@@ -91,7 +90,7 @@ mod tests;
 use std::cell::RefCell;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use filegrid_base::limits::BLOCK_BYTES;
 use filegrid_tree::{AssociationId, BlobId, Extent, IdGenerator, View};
@@ -99,7 +98,6 @@ use foldhash::{HashMap, HashSet};
 
 use self::blob::BlobFiles;
 use self::blob_reader::Reader;
-use self::chunk_buffers::ChunkBuffers;
 use self::hot_files::HotFiles;
 use self::kv::KvStore;
 use crate::disk::{Disk, DiskSpace};
@@ -265,8 +263,6 @@ struct Inner {
     committers: RefCell<HashMap<u8, Rc<Committer>>>,
     reader: Rc<Reader>,
     hot_files: Rc<HotFiles>,
-    /// Memory for streams to other threads, while there are some.
-    chunk_buffers: RefCell<Weak<ChunkBuffers>>,
     ids: RefCell<IdGenerator>,
     /// Small uploads that wait for their checksums.
     unhashed: RefCell<Vec<batch_sha256::Unhashed>>,
@@ -291,7 +287,6 @@ impl Store {
             committers: RefCell::default(),
             reader,
             hot_files,
-            chunk_buffers: RefCell::default(),
             unhashed: RefCell::default(),
             ids: RefCell::new(ids),
             unreadable: RefCell::default(),

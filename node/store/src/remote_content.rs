@@ -23,7 +23,6 @@ use futures::channel::oneshot;
 
 use super::verifier::{StoredBytes, Verifier};
 use super::{FileReader, FileStream, OpenObject, Store, StoreError};
-use crate::chunk_buffers::ChunkBuffers;
 use crate::limits::{FETCHED_WHOLE_MAX_BYTES, REMOTE_RANGE_MIN_BYTES, SEND_SLICE_BYTES};
 use crate::open_objects::FetchStage;
 use crate::staged_content::read_slice;
@@ -240,10 +239,7 @@ impl RemoteReader {
             }
             (None, _) => return None,
         };
-        let buffers = ChunkBuffers::open(&store.0.chunk_buffers);
-        Box::pin(read_slice(&content, &(offset..self.size), &buffers))
-            .await
-            .ok()
+        Box::pin(read_slice(&content, &(offset..self.size))).await.ok()
     }
 
     /// Reads the first bytes of a range that ends at a block, past the page cache as the blob is written.

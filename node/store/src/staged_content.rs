@@ -12,7 +12,6 @@ use futures::channel::oneshot;
 use futures::future::{Either, select};
 use futures::{SinkExt as _, StreamExt as _};
 
-use super::chunk_buffers::ChunkBuffers;
 use super::remote_content::RemoteReader;
 use super::{
     BlobWriter, Fetch, FileChunk, FileReader, FileSender, FileStream, InlineBlob, PinSet, StagedBlob, Store,
@@ -170,8 +169,7 @@ impl Store {
             Ok(None) => return drop(reply.send(Ok(None))),
             Err(error) => return drop(reply.send(Err(error))),
         };
-        let buffers = ChunkBuffers::open(&self.0.chunk_buffers);
-        let first = match read_slice(&content, &range, &buffers).await {
+        let first = match read_slice(&content, &range).await {
             Ok(first) => first,
             Err(error) => return drop(reply.send(Err(error))),
         };
@@ -180,7 +178,7 @@ impl Store {
         // Most files have one chunk. It is in the stream before the other thread wakes, which so wakes only once.
         let _ = chunks.try_send(Ok(first));
         if reply.send(Ok(Some(stream))).is_ok() {
-            send_rest(&content, rest, chunks, &buffers).await;
+            send_rest(&content, rest, chunks).await;
         }
     }
 
@@ -222,11 +220,7 @@ async fn next_chunk(
 }
 
 /// Reads the first bytes of a range; none if it is empty.
-pub(super) async fn read_slice(
-    content: &FileReader,
-    range: &Range<u64>,
-    buffers: &Arc<ChunkBuffers>,
-) -> Result<Bytes, StoreError> {
+pub(super) async fn read_slice(content: &FileReader, range: &Range<u64>) -> Result<Bytes, StoreError> {
     let wanted = (range.end - range.start).min(SEND_SLICE_BYTES);
     if wanted == 0 {
         return Ok(Bytes::new());
@@ -237,20 +231,15 @@ pub(super) async fn read_slice(
         FileChunk::Bytes(bytes) => return Ok(bytes),
         FileChunk::File(chunk) => chunk,
     };
-    let buffer = buffers.take(chunk.length() + BLOCK_BYTES);
+    let buffer = AlignedBuf::with_capacity(chunk.length() + BLOCK_BYTES);
     let (buffer, range) = chunk.read_blocks(buffer).await?;
-    Ok(buffers.share(buffer).slice(range))
+    Ok(Bytes::from_owner(buffer).slice(range))
 }
 
 /// Sends the chunks of a range, until the receiver is gone or the file cannot be read.
-async fn send_rest(
-    content: &FileReader,
-    mut range: Range<u64>,
-    mut chunks: FileSender,
-    buffers: &Arc<ChunkBuffers>,
-) {
+async fn send_rest(content: &FileReader, mut range: Range<u64>, mut chunks: FileSender) {
     while range.start < range.end {
-        let chunk = read_slice(content, &range, buffers).await;
+        let chunk = read_slice(content, &range).await;
         let read = chunk.as_ref().map_or(0, |chunk| chunk.len() as u64);
         if chunks.feed(chunk).await.is_err() || read == 0 {
             return;
