@@ -23,6 +23,10 @@ use super::world::{GROUP, NODES, below, choose, delay, world};
 pub(super) const ASSOCIATION: AssociationId = AssociationId::from_u128(0xa);
 /// Value of a read whose bytes no client has written.
 const DAMAGED: u64 = u64::MAX;
+/// Line of the trace for an upload that has outlasted a failed flush of its blob.
+pub(super) const IGNORED_FLUSH: &str = "an upload has ignored a failed flush";
+/// Line of the trace for an upload that an early flush has ended.
+pub(super) const FAILED_EARLY_FLUSH: &str = "an early flush has failed an upload";
 /// Time for which a client waits, so that it can get the reply of a node that was paused.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// Requests that may wait for one node.
@@ -192,15 +196,18 @@ pub(super) async fn upload(service: &Service, path: TreePath, value: u64) -> Res
         for piece in bytes.chunks(8192) {
             let mut buffer = AlignedBuf::with_capacity(8192);
             buffer.append(piece);
-            writer.write(buffer).await?;
+            writer.write(buffer).await.inspect_err(note_early_failure)?;
         }
         if world().has_pictures {
-            writer.settle().await?;
+            writer.settle().await.inspect_err(note_early_failure)?;
         }
         // Some uploads outlast the absence of a replica, with their file open or closed.
         let pause_ms = if value.is_multiple_of(24) { 8000 } else { 1 };
         delay(pause_ms).await;
         let (extent, pins) = writer.finish().await?;
+        if world().here().unwrap().health.has_failed_to_flush(extent.blob) {
+            world().trace.add(IGNORED_FLUSH);
+        }
         delay(pause_ms).await;
         (content_of(extent, None), None, Some(pins))
     } else {
@@ -225,6 +232,12 @@ pub(super) async fn upload(service: &Service, path: TreePath, value: u64) -> Res
         Vec::new(),
     );
     Ok(committed.await?.sequence)
+}
+
+fn note_early_failure(error: &StoreError) {
+    if error.to_string().contains("cannot sync") {
+        world().trace.add(FAILED_EARLY_FLUSH);
+    }
 }
 
 async fn download(store: &filegrid_store::Store, path: &TreePath) -> Result<Vec<u8>, StoreError> {

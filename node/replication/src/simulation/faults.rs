@@ -44,6 +44,8 @@ pub(super) enum Fault {
     DeadDisk,
     /// The disks of the backups fail their probes for a moment of a failover.
     FailedProbe,
+    /// Single flushes of large blobs fail.
+    FailedFlush,
     StalledDisk,
     /// A disk hangs, is slow, or fails one kind of operation.
     SickDisk,
@@ -80,9 +82,9 @@ pub(super) enum Fault {
 
 use Fault::{
     Blackout, BrokenCatchUp, ClockLeap, CutAt, DeadDisk, Deafness, Decay, DecayOfPrimary, DiskError, Drain,
-    FailedProbe, FullDisk, HeldConfirmation, Isolation, Kill, LongRollback, LostDisk, LostFiles, MembersAway,
-    OlderDisk, OneWayCut, Pause, PowerCut, Rollback, SickDisk, SickDisks, StalledDisk, Stop, Storm,
-    Truncation,
+    FailedFlush, FailedProbe, FullDisk, HeldConfirmation, Isolation, Kill, LongRollback, LostDisk, LostFiles,
+    MembersAway, OlderDisk, OneWayCut, Pause, PowerCut, Rollback, SickDisk, SickDisks, StalledDisk, Stop,
+    Storm, Truncation,
 };
 
 impl Fault {
@@ -124,6 +126,7 @@ impl Run {
             BrokenCatchUp => self.break_catch_ups().await,
             HeldConfirmation => self.hold_confirmation().await?,
             DeadDisk => self.break_disk_and_link().await?,
+            FailedFlush => self.fail_flushes(node).await?,
             SickDisk => self.sicken(node).await?,
             SickDisks => self.sicken_all().await?,
             LostFiles => self.lose_files(node).await?,
@@ -234,7 +237,7 @@ impl Run {
             }
             Pause | OlderDisk | Blackout | CutAt(_) | DeadDisk | FailedProbe | Decay | DecayOfPrimary(_)
             | Truncation | Rollback | LongRollback | ClockLeap | BrokenCatchUp | HeldConfirmation | Storm
-            | SickDisk | SickDisks | LostFiles => {}
+            | SickDisk | SickDisks | LostFiles | FailedFlush => {}
         }
     }
 

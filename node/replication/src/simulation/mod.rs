@@ -114,6 +114,14 @@ fn pictures_and_long_batches_survive_failovers_and_power_cuts() {
 
 #[test]
 #[ignore = "slow"]
+fn a_failed_early_flush_fails_its_upload() {
+    let seeds = seeds(1);
+    let seeds = (FIRST_SEED_WITH_PICTURES | seeds.start)..(FIRST_SEED_WITH_PICTURES | seeds.end);
+    assert_met(seeds, Fault::FailedFlush, clients::FAILED_EARLY_FLUSH);
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_newer_replica_is_noticed_after_its_group_has_replaced_it() {
     assert_met(seeds(4), Fault::LongRollback, accidents::REPLACED);
 }

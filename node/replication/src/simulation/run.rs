@@ -11,7 +11,7 @@ use tokio::task::spawn_local;
 use tokio::time::sleep;
 
 use super::audit::DIFFERENCE;
-use super::clients::{ASSOCIATION, Clients, serving_nodes};
+use super::clients::{ASSOCIATION, Clients, IGNORED_FLUSH, serving_nodes};
 use super::faults::Fault;
 use super::process::Process;
 use super::world::{GROUP, NODES, Storage, below, choose, world};
@@ -90,11 +90,10 @@ impl Run {
             process.kill(false).await;
         }
         // A wrong file explains more than the failure that has followed.
-        let audited = if world().trace.count(DIFFERENCE) > 0 {
-            Err(DIFFERENCE.to_owned())
-        } else {
-            Ok(())
-        };
+        let finding = [DIFFERENCE, IGNORED_FLUSH]
+            .into_iter()
+            .find(|text| world().trace.count(text) > 0);
+        let audited = finding.map_or(Ok(()), |text| Err(text.to_owned()));
         self.clients.history.borrow().check().and(audited).and(played)
     }
 

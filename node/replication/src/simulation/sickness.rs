@@ -68,6 +68,24 @@ impl Run {
         Ok(())
     }
 
+    /// Fails some single flushes of large blobs. With pictures, about half of them are early flushes.
+    pub(super) async fn fail_flushes(&mut self, node: u64) -> Verdict {
+        let world = world();
+        let health = &world.machine(node).health;
+        for _ in 0..3 {
+            world.trace.add(format_args!("FailedFlush of {node}"));
+            health.set(Some(Sickness::FailsOneFlush));
+            self.wait("no blob was flushed", SICK_ANSWER_MAX, |_| !health.is_sick())
+                .await?;
+            // A backup needs a catch-up, and its pauses grow while those fail.
+            let is_in_sync = |run: &Self| run.group().in_sync.contains_key(&node);
+            self.pass(Duration::from_millis(500)).await;
+            self.wait("a replica has not returned", SICK_ANSWER_MAX, is_in_sync)
+                .await?;
+        }
+        Ok(())
+    }
+
     /// Makes all disks equally slow. No replica is then better than another.
     pub(super) async fn sicken_all(&mut self) -> Verdict {
         let (world, before) = (world(), self.group());

@@ -1,6 +1,7 @@
 //! The disk of a machine, as its sickness lets it work.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::io;
 use std::os::fd::BorrowedFd;
 use std::path::Path;
@@ -8,8 +9,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use filegrid_base::uring::AlignedBuf;
+use filegrid_store::blob_named;
 use filegrid_store::disk::sim::SimDisk;
 use filegrid_store::disk::{Access, DirEntry, Disk, DiskFile, DiskSpace, Fut, OpenHow};
+use filegrid_tree::BlobId;
 use tokio::time::sleep;
 
 use crate::disk_watch::Operation;
@@ -27,22 +30,36 @@ pub(crate) enum Sickness {
     FailsOnBlobs(Operation),
     /// One kind of operation fails on all files.
     Fails(Operation),
+    /// The next flush of a large blob fails. Later ones succeed, since Linux reports such an error only once.
+    FailsOneFlush,
 }
 
 /// Sickness of a machine, which its open files share.
 #[derive(Clone, Default)]
-pub(crate) struct Health(Rc<Cell<Option<Sickness>>>);
+pub(crate) struct Health {
+    sickness: Rc<Cell<Option<Sickness>>>,
+    /// Large blobs of which a flush has failed, so that any of their bytes may be lost.
+    unflushed_blobs: Rc<RefCell<BTreeSet<BlobId>>>,
+}
 
 impl Health {
     pub(crate) fn set(&self, sickness: Option<Sickness>) {
-        self.0.set(sickness);
+        self.sickness.set(sickness);
+    }
+
+    pub(crate) fn is_sick(&self) -> bool {
+        self.sickness.get().is_some()
+    }
+
+    pub(crate) fn has_failed_to_flush(&self, blob: BlobId) -> bool {
+        self.unflushed_blobs.borrow().contains(&blob)
     }
 
     /// Waits for as long as an operation takes.
     pub(crate) async fn wait(&self, is_change: bool) {
         const STEP_MS: u64 = 100;
         for waited_ms in (0..).step_by(usize::try_from(STEP_MS).unwrap()) {
-            match self.0.get() {
+            match self.sickness.get() {
                 Some(Sickness::Frozen) if is_change => {}
                 Some(Sickness::Hung) => {}
                 Some(Sickness::Slow(time_ms)) if waited_ms < time_ms => {}
@@ -65,6 +82,8 @@ struct Gate {
     /// False for work on a thread, which has waited before it began.
     waits: bool,
     is_blob: bool,
+    /// Blob that the file contains; `None` for a directory of blobs, too.
+    blob: Option<BlobId>,
 }
 
 impl Gate {
@@ -72,6 +91,7 @@ impl Gate {
         let is_blob = path.iter().any(|name| name == "blobs");
         Self {
             is_blob,
+            blob: path.file_name().and_then(|name| blob_named(name.to_str()?)),
             ..self.clone()
         }
     }
@@ -81,9 +101,13 @@ impl Gate {
             let is_read = matches!(operation, Operation::Open | Operation::Read | Operation::List);
             self.health.wait(!is_read).await;
         }
-        let failing = match self.health.0.get() {
+        let failing = match self.health.sickness.get() {
             Some(Sickness::FailsOnBlobs(failing)) => self.is_blob.then_some(failing),
             Some(Sickness::Fails(failing)) => Some(failing),
+            Some(Sickness::FailsOneFlush) if operation == Operation::Sync && self.blob.is_some() => {
+                self.health.set(None);
+                Some(operation)
+            }
             _ => None,
         };
         match failing == Some(operation) {
@@ -112,6 +136,7 @@ pub(super) fn disk_here(waits: bool) -> Option<Sick<SimDisk>> {
             health: machine.health.clone(),
             waits,
             is_blob: false,
+            blob: None,
         },
     })
 }
@@ -132,6 +157,10 @@ impl Disk for Sick<SimDisk> {
             })
             .await?;
             let inner = self.inner.open(path, how).await?;
+            // An ID can repeat after a rollback.
+            if let Some(blob) = gate.blob.filter(|_| creates) {
+                gate.health.unflushed_blobs.borrow_mut().remove(&blob);
+            }
             Ok(Rc::new(Sick { inner, gate }) as Rc<dyn DiskFile>)
         })
     }
@@ -193,7 +222,21 @@ impl DiskFile for Sick<Rc<dyn DiskFile>> {
     }
 
     fn sync_data(&self) -> Fut<'_, io::Result<()>> {
-        self.gate.clone().run(Operation::Sync, || self.inner.sync_data())
+        Box::pin(async {
+            let synced = self
+                .gate
+                .clone()
+                .run(Operation::Sync, || self.inner.sync_data())
+                .await;
+            if synced.is_err() {
+                self.gate
+                    .health
+                    .unflushed_blobs
+                    .borrow_mut()
+                    .extend(self.gate.blob);
+            }
+            synced
+        })
     }
 
     fn allocate(&self, offset: u64, length: u64) -> Fut<'_, io::Result<()>> {
