@@ -16,6 +16,7 @@ use filegrid_base::uring::AlignedBuf;
 use filegrid_tree::{BlobId, Extent, FileContent};
 use futures::FutureExt as _;
 use futures::future::{LocalBoxFuture, MaybeDone, maybe_done, poll_immediate};
+use parking_lot::Mutex;
 
 use super::early_checksums::{BlobHasher, EarlyChecksums, PartialSum};
 use super::pins::{AllPins, PinSet};
@@ -33,7 +34,9 @@ use crate::limits::{
 type Started = MaybeDone<LocalBoxFuture<'static, io::Result<()>>>;
 
 /// Memory for the buffers of an upload that queue beyond the few that it may always have.
-pub trait QueueMemory {
+///
+/// It is dropped after the last of those buffers, on any thread.
+pub trait QueueMemory: Send {
     /// Charges so many bytes in all.
     ///
     /// Returns false, and keeps the charge, if the budget has no room for more.
@@ -113,8 +116,8 @@ pub struct BlobWriter {
     hasher: Option<BlobHasher>,
     /// Writes that are not known to have succeeded, oldest first.
     writes: VecDeque<Started>,
-    /// `None` unless the writer serves an upload.
-    queue_memory: Option<Box<dyn QueueMemory>>,
+    /// `None` unless the writer serves an upload. Each buffer shares it, since the queue outlives an aborted upload.
+    queue_memory: Option<Arc<Mutex<Box<dyn QueueMemory>>>>,
     /// Flush beside the writes that is not known to have succeeded.
     early_flush: Option<Started>,
     /// Bytes that were written since the last flush began.
@@ -216,7 +219,7 @@ impl BlobWriter {
     /// and a flush that nobody polls would look like a stalled disk.
     #[must_use]
     pub fn for_upload(mut self, memory: impl QueueMemory + 'static) -> Self {
-        self.queue_memory = Some(Box::new(memory));
+        self.queue_memory = Some(Arc::new(Mutex::new(Box::new(memory))));
         self.flush_bytes = BLOB_FLUSH_BYTES;
         self
     }
@@ -271,6 +274,9 @@ impl BlobWriter {
             self.allocate(end - self.allocated, ahead.min(BLOB_ALLOCATE_MAX_BYTES))
                 .await?;
         }
+        if let Some(memory) = &self.queue_memory {
+            buffer.attach(Arc::clone(memory) as _);
+        }
         if let Some(hasher) = &mut self.hasher {
             let mut unpadded = buffer.share();
             unpadded.truncate(bytes);
@@ -310,8 +316,8 @@ impl BlobWriter {
                 .map_or(0, |hasher| hasher.poll_count(context));
             let count = self.writes.len().max(unhashed);
             let bytes = count.saturating_sub(BLOB_QUEUE_MIN_COUNT) * TRANSFER_BUFFER_MAX_BYTES;
-            let has_room = match &mut self.queue_memory {
-                Some(memory) => count <= BLOB_QUEUE_MAX_COUNT && memory.resize(bytes),
+            let has_room = match &self.queue_memory {
+                Some(memory) => count <= BLOB_QUEUE_MAX_COUNT && memory.lock().resize(bytes),
                 None => bytes == 0,
             };
             if has_room {
@@ -487,5 +493,94 @@ impl BlobWriter {
 
     fn failed(&self, what: &str, error: &io::Error) -> StoreError {
         StoreError::disk(what, &self.path, error)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+    use std::future::{pending, ready};
+    use std::os::fd::BorrowedFd;
+
+    use super::*;
+    use crate::disk::Fut;
+    use crate::disk::sim::{Faults, SimDisk};
+    use crate::kv::MemoryStore;
+    use crate::simulation::life::{Life, association};
+
+    /// File that keeps the buffers of its writes even if they are cancelled, as the kernel does.
+    #[derive(Default)]
+    struct StalledFile(RefCell<Vec<AlignedBuf>>);
+
+    impl DiskFile for StalledFile {
+        fn read_at(&self, _: AlignedBuf, _: u64) -> Fut<'_, (io::Result<usize>, AlignedBuf)> {
+            Box::pin(pending())
+        }
+
+        fn write_at(&self, buffer: AlignedBuf, _: u64) -> Fut<'_, (io::Result<()>, AlignedBuf)> {
+            self.0.borrow_mut().push(buffer);
+            Box::pin(pending())
+        }
+
+        fn sync_data(&self) -> Fut<'_, io::Result<()>> {
+            Box::pin(pending())
+        }
+
+        fn allocate(&self, _: u64, _: u64) -> Fut<'_, io::Result<()>> {
+            Box::pin(ready(Ok(())))
+        }
+
+        fn truncate(&self, _: u64) -> Fut<'_, io::Result<()>> {
+            Box::pin(pending())
+        }
+
+        fn try_read_cached(&self, _: &mut [u8], _: u64) -> Option<usize> {
+            None
+        }
+
+        fn descriptor(&self) -> Option<BorrowedFd<'_>> {
+            None
+        }
+
+        fn size(&self) -> io::Result<u64> {
+            Ok(0)
+        }
+    }
+
+    struct Charge(Arc<Mutex<usize>>);
+
+    impl QueueMemory for Charge {
+        fn resize(&mut self, bytes: usize) -> bool {
+            *self.0.lock() = bytes;
+            true
+        }
+    }
+
+    impl Drop for Charge {
+        fn drop(&mut self) {
+            self.resize(0);
+        }
+    }
+
+    #[test]
+    fn the_queue_of_an_aborted_upload_stays_charged_until_its_buffers_are_free() {
+        let mut life = Life::open(&SimDisk::new(1, Faults::default()), &MemoryStore::default()).unwrap();
+        let store = life.store_of(association(0)).clone();
+        let file = Rc::new(StalledFile::default());
+        let charged_bytes = Arc::default();
+        life.pool.run_until(async {
+            let writer = store.blob_writer(association(0)).await.unwrap();
+            let mut writer = writer.for_upload(Charge(Arc::clone(&charged_bytes)));
+            writer.file = Rc::clone(&file) as _;
+            writer.forgo_checksum();
+            for _ in 0..BLOB_QUEUE_MIN_COUNT + 2 {
+                let mut buffer = AlignedBuf::with_capacity(BLOCK_BYTES);
+                buffer.resize_zeroed(BLOCK_BYTES);
+                writer.write(buffer).await.unwrap();
+            }
+        });
+        assert_eq!(*charged_bytes.lock(), 2 * TRANSFER_BUFFER_MAX_BYTES);
+        file.0.take();
+        assert_eq!(*charged_bytes.lock(), 0);
     }
 }

@@ -26,6 +26,8 @@ const MAPPED_MIN_BYTES: usize = 64 << 10;
 pub struct AlignedBuf {
     memory: Memory,
     len: usize,
+    /// See [`AlignedBuf::attach`].
+    attachment: Option<Arc<dyn Send + Sync>>,
 }
 
 /// Initialised memory whose capacity is a multiple of [`BLOCK_BYTES`]; none for capacity 0.
@@ -171,7 +173,15 @@ impl AlignedBuf {
         Self {
             memory: Memory::new(capacity.max(1).next_multiple_of(BLOCK_BYTES)),
             len: 0,
+            attachment: None,
         }
+    }
+
+    /// Keeps a value, such as a charge on a budget, for as long as this buffer uses its memory.
+    ///
+    /// So does each buffer that is shared from it later. The buffer of a cancelled write lives until the disk is done.
+    pub fn attach(&mut self, value: Arc<dyn Send + Sync>) {
+        self.attachment = Some(value);
     }
 
     /// Frees the memory that this thread and the pool keep for reuse.
@@ -193,6 +203,7 @@ impl AlignedBuf {
         Self {
             memory: Memory::reading(shared),
             len: self.len,
+            attachment: self.attachment.clone(),
         }
     }
 
@@ -412,5 +423,17 @@ mod tests {
             let _reusing = [3, 4, 5].map(|byte| filled(byte, capacity));
             assert!(*third == *vec![1; capacity]);
         }
+    }
+
+    #[test]
+    fn an_attached_value_lives_until_the_last_shared_buffer_is_dropped() {
+        let value = Arc::new(());
+        let mut first = filled(1, BLOCK_BYTES);
+        first.attach(Arc::clone(&value) as _);
+        let second = first.share();
+        drop(first);
+        assert_eq!(Arc::strong_count(&value), 2);
+        drop(second);
+        assert_eq!(Arc::strong_count(&value), 1);
     }
 }
