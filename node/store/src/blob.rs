@@ -116,7 +116,9 @@ pub struct BlobWriter {
     hasher: Option<BlobHasher>,
     /// Writes that are not known to have succeeded, oldest first.
     writes: VecDeque<Started>,
-    /// `None` unless the writer serves an upload. Each buffer shares it, since the queue outlives an aborted upload.
+    /// `None` unless the writer serves an upload.
+    ///
+    /// Each buffer shares it, since the queue outlives an aborted upload.
     queue_memory: Option<Arc<Mutex<Box<dyn QueueMemory>>>>,
     /// Flush beside the writes that is not known to have succeeded.
     early_flush: Option<Started>,

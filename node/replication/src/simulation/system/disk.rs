@@ -30,7 +30,7 @@ pub(crate) enum Sickness {
     FailsOnBlobs(Operation),
     /// One kind of operation fails on all files.
     Fails(Operation),
-    /// The next flush of a large blob fails. Later ones succeed, since Linux reports such an error only once.
+    /// The next flush of a large blob fails. Later ones succeed, since Linux reports the error once.
     FailsOneFlush,
 }
 
