@@ -111,7 +111,10 @@ fn binned(node: &Node) -> BTreeSet<u64> {
             let facts: Value = serde_json::from_str(activity.facts).unwrap_or_default();
             Some(match activity.kind {
                 ActivityKind::FlowSuperseded => facts["versions"].as_array()?.clone(),
-                ActivityKind::FlowFailed if facts["reason"] == "superseded" => vec![facts["source"].clone()],
+                // A job that lacked only its marker lists the result that the partner has.
+                ActivityKind::FlowFailed if facts["reason"] == "superseded" && facts["resultCount"] == 0 => {
+                    vec![facts["source"].clone()]
+                }
                 _ => Vec::new(),
             })
         },
@@ -562,5 +565,6 @@ fn the_first_flows_account_for_each_version() {
 #[test]
 #[ignore = "slow"]
 fn each_finished_version_has_one_fate() {
-    play_all(seeds(60), play);
+    // In the last seed a source is replaced between the delivery of its file and that of its marker.
+    play_all(seeds(60).chain([467]), play);
 }
