@@ -62,14 +62,14 @@ pub(crate) fn object_key(prefix: &str, relative_path: &str) -> Result<String, Ke
 
 /// Returns the key of an archived version.
 ///
-/// It contains the path, unless that has characters that keys cannot have, or is too long.
+/// It contains the path, unless that is too long, or has characters that the target does not accept.
 #[must_use]
-pub(crate) fn archive_key(path: &TreePath, version: u64) -> String {
+pub(crate) fn archive_key(path: &TreePath, version: u64, is_accepted: impl Fn(&str) -> bool) -> String {
     let above = path.parent().filter(|parent| !parent.is_root());
     let above = above.map_or_else(String::new, |parent| parent.to_string());
     let name = format!("{version}-{}", path.name().unwrap_or_default());
     let key = format!("{ARCHIVE_DIRECTORY}{above}/{name}");
-    let is_key = Path::parse(&key).is_ok_and(|parsed| parsed.as_ref() == key);
+    let is_key = Path::parse(&key).is_ok_and(|parsed| parsed.as_ref() == key) && is_accepted(&key);
     if is_key && name.len() <= ARCHIVE_NAME_MAX_BYTES && key.len() <= ARCHIVE_KEY_MAX_BYTES {
         key
     } else {
@@ -125,7 +125,7 @@ mod tests {
 
     #[test]
     fn keys_of_archived_files_contain_the_path_if_possible() {
-        let key = |path: &str| archive_key(&TreePath::parse(path).unwrap(), 7);
+        let key = |path: &str| archive_key(&TreePath::parse(path).unwrap(), 7, |key| !key.ends_with('.'));
         assert_eq!(key("/a.mp4"), ".filegrid/archive/7-a.mp4");
         assert_eq!(key("/ü/50 %/a#b?"), ".filegrid/archive/ü/50 %/7-a#b?");
         for path in ["/a.mp4", "/1-2/3-4"] {
@@ -133,6 +133,7 @@ mod tests {
         }
         for path in [
             "/a\n".to_owned(),
+            "/Inc.".to_owned(),
             "/abcdefgh".repeat(100),
             format!("/{}", "a".repeat(250)),
         ] {

@@ -236,7 +236,7 @@ impl<'a> PartUpload<'a> {
                     .guarded()?
                     .complete(&self.location, id, ids.collect(), guard.replaced);
             return Ok(UploadedObject {
-                etag: Some(guard.note(completed.await)?),
+                etag: Some(guard.send(completed).await?),
             });
         }
         let completed = parts.complete_multipart(&self.location, id, ids.collect()).await;

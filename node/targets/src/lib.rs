@@ -11,6 +11,7 @@
 //! | `open_target`, `reader`, `trial` | a target ready for requests; reading archived files; the test for users |
 //! | `stores` | builds the clients of each kind of target |
 //! | `bucket` | S3, Azure and Google: HTTP client, lists, and the requests that `object_store` does not make |
+//! | `key_rules` | keys that a kind of target would change |
 //! | `guarded` | the conditional requests that a bucket mirror needs |
 //! | `filesystem`, `sftp_client` | objects as files, in a directory or at an SFTP server |
 //! | `ftp_client` | files at an FTP server, only for flows |
@@ -30,6 +31,7 @@ mod fence;
 mod filesystem;
 mod ftp_client;
 mod guarded;
+mod key_rules;
 mod login_gate;
 mod open_target;
 mod partner;

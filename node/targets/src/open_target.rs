@@ -17,6 +17,7 @@ use crate::admission::{Admission, AdmittingStore, passive_error};
 use crate::bucket::conditional::ConditionalStore;
 use crate::bucket::{BucketStore, OwnRequests};
 use crate::error::TargetError;
+use crate::key_rules::KeyRules;
 use crate::login_gate::LoginGate;
 use crate::partner::Partner;
 use crate::settings::{TargetCredentials, TargetKind, TargetSettings};
@@ -26,7 +27,11 @@ use crate::{GuardedBucket, INTERNAL_DIRECTORY};
 
 /// Smallest part of an upload. Stores require 5 MiB.
 const PART_MIN_BYTES: u64 = 8 << 20;
-/// Parts of the largest objects. Stores accept 10,000.
+/// Parts that all stores accept. Scaleway takes no more.
+const USUAL_PARTS_MAX_COUNT: u64 = 1_000;
+/// Length up to which parts grow to stay within that number. Each part is in memory.
+const USUAL_PART_MAX_BYTES: u64 = 64 << 20;
+/// Parts of the largest objects. Most stores accept 10,000.
 const PARTS_MAX_COUNT: u64 = 9_000;
 /// Largest object that S3 copies in one request.
 pub(super) const S3_COPY_MAX_BYTES: u64 = 5 << 30;
@@ -175,6 +180,21 @@ impl OpenTarget {
         part_bytes(size)
     }
 
+    /// Refuses a key that the target would change, so that it could reach another object.
+    ///
+    /// # Errors
+    ///
+    /// A permanent error of the object, which says how to rename it.
+    pub fn check_key(&self, key: &str) -> Result<(), TargetError> {
+        KeyRules::of(&self.settings.kind).check_change(key)
+    }
+
+    /// Returns true if an upload may create the directories above its object, which then outlast it.
+    #[must_use]
+    pub fn keeps_directories(&self) -> bool {
+        matches!(self.settings.kind, TargetKind::Azure(_))
+    }
+
     /// Returns true if the target can copy an object of this size by itself.
     #[must_use]
     pub fn can_copy(&self, size: u64) -> bool {
@@ -296,8 +316,12 @@ impl OpenTarget {
 
 /// Returns the length of all parts but the last of an object with this size.
 pub(super) fn part_bytes(size: u64) -> u64 {
-    let least = size.div_ceil(PARTS_MAX_COUNT).next_multiple_of(1 << 20);
-    least.max(PART_MIN_BYTES)
+    let usual = size
+        .div_ceil(USUAL_PARTS_MAX_COUNT)
+        .clamp(PART_MIN_BYTES, USUAL_PART_MAX_BYTES);
+    usual
+        .max(size.div_ceil(PARTS_MAX_COUNT))
+        .next_multiple_of(1 << 20)
 }
 
 #[cfg(test)]
@@ -306,10 +330,10 @@ mod tests {
 
     #[test]
     fn parts_grow_so_that_their_number_stays_below_the_limit_of_stores() {
-        let threshold = PART_MIN_BYTES * PARTS_MAX_COUNT;
+        let threshold = PART_MIN_BYTES * 1000;
         assert_eq!(part_bytes(threshold), PART_MIN_BYTES);
-        for size in [threshold + 1, 5 << 40] {
-            assert!(size.div_ceil(part_bytes(size)) <= PARTS_MAX_COUNT);
+        for (size, max_count) in [(threshold + 1, 1000), (62 << 30, 1000), (5 << 40, 10_000)] {
+            assert!(size.div_ceil(part_bytes(size)) <= max_count);
         }
     }
 }

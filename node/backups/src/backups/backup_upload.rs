@@ -6,14 +6,13 @@ use object_store::multipart::PartId;
 use object_store::path::Path;
 use object_store::{MultipartId, ObjectStoreExt as _, PutMultipartOptions};
 
-/// Largest backup: some hundred million files. It decides the length of the parts.
-const BACKUP_MAX_BYTES: u64 = 64 << 30;
+/// Length of a part. The 10,000 parts of most stores then hold a backup of some hundred million files.
+const PART_BYTES: usize = 8 << 20;
 
 /// Upload of one object, in parts if it is long.
 pub(super) struct BackupUpload<'a> {
     target: &'a OpenTarget,
     location: Path,
-    part_bytes: usize,
     /// Bytes of the next part.
     buffer: BytesMut,
     /// ID of the upload, once the first part is complete.
@@ -32,11 +31,9 @@ impl<'a> BackupUpload<'a> {
         location: Path,
         is_refused: &'a mut bool,
     ) -> Result<Self, TargetError> {
-        let part_bytes = target.part_bytes(BACKUP_MAX_BYTES);
         let mut upload = Self {
             target,
             location,
-            part_bytes: usize::try_from(part_bytes).unwrap_or(usize::MAX),
             buffer: BytesMut::new(),
             id: None,
             parts: Vec::new(),
@@ -50,7 +47,7 @@ impl<'a> BackupUpload<'a> {
 
     async fn begin_parts(&mut self) -> Result<MultipartId, TargetError> {
         let mut options = PutMultipartOptions::default();
-        options.extensions.insert(PartSize(self.part_bytes as u64));
+        options.extensions.insert(PartSize(PART_BYTES as u64));
         let created = self
             .target
             .parts
@@ -64,8 +61,8 @@ impl<'a> BackupUpload<'a> {
     pub(super) async fn add(&mut self, bytes: Bytes) -> Result<(), TargetError> {
         self.buffer.extend_from_slice(&bytes);
         // The last part may be shorter, so a full one waits for further bytes.
-        while self.buffer.len() > self.part_bytes {
-            let part = self.buffer.split_to(self.part_bytes).freeze();
+        while self.buffer.len() > PART_BYTES {
+            let part = self.buffer.split_to(PART_BYTES).freeze();
             self.put(part).await?;
         }
         Ok(())

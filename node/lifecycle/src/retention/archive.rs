@@ -138,10 +138,8 @@ impl<'c> Archive<'c> {
             return Err("its checksum is not computed yet; the next run archives it".to_owned());
         };
         let target = self.context.targets.open(self.association, self.target);
-        let (target, key) = (
-            target.map_err(|error| self.note(error))?,
-            archive_key(path, version),
-        );
+        let target = target.map_err(|error| self.note(error))?;
+        let key = archive_key(path, version, |key| target.check_key(key).is_ok());
         let file = FileToUpload {
             owner: ObjectOwner {
                 association: self.association,

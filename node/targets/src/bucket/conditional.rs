@@ -92,13 +92,19 @@ impl ConditionalStore {
             Change::Delete => supports.deletes,
         };
         // The parts, or the held copy of a replaced object, may have taken hours since the caller's HEAD request.
-        let mut must_look =
-            matches!(change, Change::Complete(..)) || (replaced.is_some() && support != Support::Honoured);
-        let expected = replaced.map(version_of);
+        // At S3, a condition also holds for an object that was written again with equal bytes, as markers are.
+        let mut must_look = match change {
+            Change::Complete(..) => true,
+            Change::Delete if matches!(*self.writer.requests, OwnRequests::S3(_)) => true,
+            Change::Put(..) | Change::Copy(..) | Change::Delete => {
+                replaced.is_some() && support != Support::Honoured
+            }
+        };
+
         let mut mode = match support {
             Support::Refused => PutMode::Overwrite,
             Support::Honoured | Support::Unproven => {
-                expected.clone().map_or(PutMode::Create, PutMode::Update)
+                replaced.map(version_of).map_or(PutMode::Create, PutMode::Update)
             }
         };
         loop {
@@ -111,8 +117,9 @@ impl ConditionalStore {
                 return Err(TargetError::changed());
             }
             if must_look {
-                match (self.look(key).await?, &expected, change) {
-                    (Some(found), Some(expected), _) if found.e_tag == expected.e_tag => {}
+                match (self.look(key).await?, replaced, change) {
+                    (Some(found), Some(seen), _)
+                        if found.e_tag == seen.e_tag && found.last_modified <= seen.last_modified => {}
                     // Only the response to the change tells if the bucket exists.
                     (None, None, _) | (None, _, Change::Delete) => {}
                     _ => return Err(TargetError::changed()),
@@ -127,9 +134,9 @@ impl ConditionalStore {
         }
     }
 
-    async fn look(&self, key: &Path) -> Result<Option<UpdateVersion>, TargetError> {
+    async fn look(&self, key: &Path) -> Result<Option<ObjectMeta>, TargetError> {
         match self.retrying.head(key).await {
-            Ok(found) => Ok(Some(version_of(&found))),
+            Ok(found) => Ok(Some(found)),
             Err(Error::NotFound { .. }) => Ok(None),
             Err(error) => Err(unsent(error)),
         }
@@ -162,7 +169,8 @@ impl ConditionalStore {
     }
 
     async fn attempt(&self, key: &Path, change: Change<'_>, mode: &PutMode) -> Result<UpdateVersion, Error> {
-        let (path, requests) = (self.writer.full_path(key), &*self.writer.requests);
+        let path = self.writer.changed_path(key)?;
+        let requests = &*self.writer.requests;
         let condition = requests.condition(mode);
         match change {
             Change::Put(payload, attributes) => {
@@ -187,7 +195,8 @@ impl ConditionalStore {
                 let fields = fields.iter().map(|(name, value)| (name.as_str(), *value));
                 let on_original = condition.and(requests.source_condition(original));
                 let fields: Vec<_> = fields.chain(condition).chain(on_original).collect();
-                self.copy_once(&self.writer.full_path(from), &path, &fields).await
+                self.copy_once(&self.writer.read_path(from)?, &path, &fields)
+                    .await
             }
             Change::Delete => {
                 let deleted = match requests {

@@ -1,14 +1,11 @@
 //! Requests to Google Cloud Storage that the crate `object_store` does not make.
 
-use async_trait::async_trait;
-use hyper::header::{ACCEPT_ENCODING, AUTHORIZATION, CONTENT_LENGTH, HeaderValue};
-use hyper::{Method, Request, StatusCode};
-use object_store::client::{
-    HttpClient, HttpConnector, HttpError, HttpRequest, HttpRequestBody, HttpResponse, HttpService,
-};
+use hyper::header::AUTHORIZATION;
+use hyper::{Method, Request};
+use object_store::client::{HttpRequestBody, HttpResponse};
 use object_store::gcp::GcpCredentialProvider;
 use object_store::path::Path;
-use object_store::{ClientOptions, Result, UpdateVersion};
+use object_store::{Result, UpdateVersion};
 
 use super::http_client::{ObjectClient, encode_path, expect_success};
 use super::own_requests::{header, read_result};
@@ -84,42 +81,5 @@ impl GoogleRequests {
         let request = request.map_err(|error| into_error(STORE, error))?;
         let response = self.client.send(request).await;
         response.map_err(|error| into_error(STORE, error))
-    }
-}
-
-/// Client, or source of clients, that reads each object as it is stored.
-///
-/// Google unpacks an object with `Content-Encoding: gzip` unless the request accepts gzip. The result has no length,
-/// and differs from the size in listings. Requests for other objects must not accept gzip, or a proxy may pack them.
-#[derive(Debug)]
-pub(crate) struct WithoutTranscoding<C>(pub(crate) C);
-
-impl<C: HttpConnector> HttpConnector for WithoutTranscoding<C> {
-    fn connect(&self, options: &ClientOptions) -> Result<HttpClient> {
-        Ok(HttpClient::new(WithoutTranscoding(self.0.connect(options)?)))
-    }
-}
-
-#[async_trait]
-impl HttpService for WithoutTranscoding<HttpClient> {
-    async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        if !request.method().is_safe() {
-            return self.0.execute(request).await;
-        }
-        let gzip = HeaderValue::from_static("gzip");
-        let response = self.0.execute(request.clone()).await?;
-        // Unpacked content need not have the entity tag of the stored object.
-        let may_be_packed = response.status() == StatusCode::PRECONDITION_FAILED;
-        if !may_be_packed && response.headers().get("x-goog-stored-content-encoding") != Some(&gzip) {
-            return Ok(response);
-        }
-        drop(response);
-        request.headers_mut().insert(ACCEPT_ENCODING, gzip);
-        let mut response = self.0.execute(request).await?;
-        // A large object still arrives in chunks, and `object_store` requires a length.
-        if let Some(length) = response.headers().get("x-goog-stored-content-length").cloned() {
-            response.headers_mut().entry(CONTENT_LENGTH).or_insert(length);
-        }
-        Ok(response)
     }
 }

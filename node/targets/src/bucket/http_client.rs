@@ -35,6 +35,7 @@ use tokio::time::{Sleep, sleep, sleep_until};
 
 use super::refusal::{Refusal, RequestKind};
 use super::role_service::RoleService;
+use super::transcoding::WithoutTranscoding;
 use super::upload_checksum::check_upload;
 use crate::error::TargetError;
 use crate::upload_rate::{CHUNK_MAX_BYTES, reserve};
@@ -112,7 +113,7 @@ impl ObjectClient {
             HttpClient::new(RoleService { direct, variables })
         });
         StoreClients {
-            store: self.http.clone(),
+            store: HttpClient::new(WithoutTranscoding(self.http.clone())),
             role,
         }
     }

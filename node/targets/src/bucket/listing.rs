@@ -36,7 +36,7 @@ pub(crate) struct ListQuery {
 pub(crate) struct Page {
     pub(crate) objects: Vec<ObjectMeta>,
     pub(crate) directories: Vec<Path>,
-    /// Directories of a hierarchical namespace, which Azure lists like blobs.
+    /// Directories that Azure lists like blobs.
     pub(crate) directory_blobs: Vec<Path>,
     /// True if further entries exist, but the store gives no position for them.
     pub(crate) is_cut_off: bool,
@@ -77,6 +77,9 @@ impl ListQuery {
             OwnRequests::Azure(_) => vec![
                 ("restype", "container"),
                 ("comp", "list"),
+                ("include", "metadata"),
+                // With 8 KiB of metadata for each, the usual 5,000 blobs would exceed the longest response.
+                ("maxresults", "1000"),
                 ("marker", position),
                 ("startFrom", after),
             ],
@@ -123,8 +126,10 @@ struct Entry {
     is_encoded: bool,
     /// True for a common prefix, whose name ends with a slash.
     is_prefix: bool,
-    /// True for a directory of an account with hierarchical namespace, which Azure lists like a blob.
+    /// True for a directory of a hierarchical namespace, and for a blob that a program has marked as one.
     is_directory: bool,
+    /// True while the elements are metadata, whose names may equal those of the fields.
+    is_in_metadata: bool,
     size: Option<u64>,
     modified: Option<DateTime<Utc>>,
     e_tag: Option<String>,
@@ -135,6 +140,8 @@ impl Entry {
     fn set(&mut self, name: &str, tag: &str, text: Option<String>) {
         let value = text.as_deref().unwrap_or_default().trim();
         match name {
+            _ if self.is_in_metadata => self.is_directory |= marks_directory(name, value),
+            "Metadata" => self.is_in_metadata = true,
             "Key" | "Name" | "Prefix" => {
                 self.is_encoded = tag.contains("Encoded=\"true\"");
                 self.key = text;
@@ -143,7 +150,7 @@ impl Entry {
             "LastModified" => self.modified = value.parse().ok(),
             "Last-Modified" => self.modified = parse_http_date(value).and_then(DateTime::from_timestamp_secs),
             "ETag" | "Etag" => self.e_tag = Some(value.to_owned()),
-            "ResourceType" => self.is_directory = value == "directory",
+            "ResourceType" => self.is_directory |= value == "directory",
             _ => {}
         }
     }
@@ -173,6 +180,11 @@ impl Entry {
     }
 }
 
+/// Returns true for the metadata by which Azure, blobfuse and SFTPGo mark an empty blob as a directory.
+pub(super) fn marks_directory(name: &str, value: &str) -> bool {
+    name.eq_ignore_ascii_case("hdi_isfolder") && value.eq_ignore_ascii_case("true")
+}
+
 /// Parses a page of S3, Google or Azure. Returns `None` if the document is no complete list.
 ///
 /// An XML parser would refuse the whole page for a control character in one key. The HTTP client has already refused
@@ -180,6 +192,7 @@ impl Entry {
 fn parse(xml: &[u8]) -> Option<Page> {
     let (mut page, mut entries, mut entry) = (Page::default(), Vec::new(), None::<Entry>);
     let (mut depth, mut root, mut is_url_encoded) = (0_usize, "", false);
+    let mut entry_depth = 0;
     for piece in xml.split(|byte| *byte == b'<').skip(1) {
         let mut halves = piece.splitn(2, |byte| *byte == b'>');
         let (tag, text) = (str::from_utf8(halves.next()?).ok()?, halves.next()?);
@@ -192,8 +205,15 @@ fn parse(xml: &[u8]) -> Option<Page> {
         }
         if tag.starts_with('/') {
             depth = depth.checked_sub(1)?;
+            if let Some(entry) = &mut entry {
+                entry.is_in_metadata &= depth > entry_depth;
+            }
             // Entries without a name would only occupy memory.
-            entries.extend(entry.take_if(|_| is_entry).filter(|entry| entry.key.is_some()));
+            entries.extend(
+                entry
+                    .take_if(|_| depth < entry_depth)
+                    .filter(|entry| entry.key.is_some()),
+            );
             continue;
         }
         if depth == 0 {
@@ -206,6 +226,7 @@ fn parse(xml: &[u8]) -> Option<Page> {
         match (&mut entry, name) {
             (Some(entry), _) => entry.set(name, tag, unescape(text)),
             (None, _) if is_entry => {
+                entry_depth = depth;
                 entry = Some(Entry {
                     is_prefix,
                     ..Entry::default()
@@ -222,7 +243,7 @@ fn parse(xml: &[u8]) -> Option<Page> {
     for entry in entries {
         match entry.path(is_url_encoded) {
             Some(path) if entry.is_prefix => page.directories.push(path),
-            Some(location) if !entry.is_directory => page.objects.push(ObjectMeta {
+            Some(location) if !entry.is_directory || entry.size > Some(0) => page.objects.push(ObjectMeta {
                 location,
                 last_modified: entry.modified?,
                 size: entry.size?,
@@ -275,7 +296,7 @@ mod tests {
         let blob = |name: &str, kind: &str| {
             format!(
                 "<Blob>{name}</Name><Properties><Last-Modified>Thu, 01 Jan 2026 00:00:00 GMT</Last-Modified>\
-                 <Content-Length>1</Content-Length><ResourceType>{kind}</ResourceType></Properties></Blob>"
+                 <Content-Length>0</Content-Length><ResourceType>{kind}</ResourceType></Properties></Blob>"
             )
         };
         let blobs = [
@@ -290,6 +311,29 @@ mod tests {
         );
         assert_eq!(names(&xml), ["b\u{ffff}", "c%01+"]);
         assert_eq!(parse(xml.as_bytes()).unwrap().next, "2!a");
+    }
+
+    #[test]
+    fn metadata_marks_directories_and_changes_no_other_field() {
+        let blob = |name: &str, metadata: &str| {
+            format!(
+                "<Blob><Name>{name}</Name><Metadata>{metadata}</Metadata><Properties><Content-Length>0</Content-Length>\
+                 <Last-Modified>Thu, 01 Jan 2026 00:00:00 GMT</Last-Modified></Properties></Blob>"
+            )
+        };
+        let blobs = [
+            blob("a", "<Hdi_isfolder>true</Hdi_isfolder>"),
+            blob(
+                "b",
+                "<Blob>1</Blob><Metadata>2</Metadata><Name>c</Name><Size>x</Size>",
+            ),
+        ];
+        let xml = format!(
+            "<EnumerationResults><Blobs>{}</Blobs></EnumerationResults>",
+            blobs.concat()
+        );
+        assert_eq!(names(&xml), ["b"]);
+        assert_eq!(parse(xml.as_bytes()).unwrap().directory_blobs, [Path::from("a")]);
     }
 
     #[test]

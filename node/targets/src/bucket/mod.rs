@@ -11,6 +11,7 @@ mod own_requests;
 pub(crate) mod refusal;
 mod role_service;
 pub(crate) mod s3;
+mod transcoding;
 mod upload_checksum;
 
 use std::fmt;
@@ -30,10 +31,13 @@ use object_store::{
 
 use self::azure::{AzureRequests, BlockUpload, STAGING_TIER, staging_location};
 use self::http_client::COMPLETION_CONDITION;
-use self::listing::{ListQuery, Page, pages};
+use self::listing::{ListQuery, Page, marks_directory, pages};
 pub(crate) use self::own_requests::OwnRequests;
 use crate::error::{TargetError, into_error, is_cold};
+use crate::key_rules::KeyRules;
 
+/// Name of the store in errors.
+const STORE: &str = "bucket";
 /// Requests of one call that run at the same time.
 const DELETES_MAX_COUNT: usize = 20;
 
@@ -43,6 +47,7 @@ pub(crate) struct BucketStore {
     pub(crate) parts: Arc<dyn MultipartStore>,
     pub(crate) requests: Arc<OwnRequests>,
     pub(crate) prefix: Path,
+    key_rules: KeyRules,
     pub(crate) storage_class: Option<String>,
 }
 
@@ -50,6 +55,20 @@ impl BucketStore {
     /// Returns the name of an object with the prefix.
     pub(crate) fn full_path(&self, location: &Path) -> Path {
         self.prefix.parts().chain(location.parts()).collect()
+    }
+
+    /// Works like [`Self::full_path`] for an object that is read.
+    fn read_path(&self, location: &Path) -> Result<Path> {
+        let checked = self.key_rules.check_read(location.as_ref());
+        checked.map_err(|error| into_error(STORE, error))?;
+        Ok(self.full_path(location))
+    }
+
+    /// Works like [`Self::full_path`] for an object that is written or deleted.
+    fn changed_path(&self, location: &Path) -> Result<Path> {
+        let checked = self.key_rules.check_change(location.as_ref());
+        checked.map_err(|error| into_error(STORE, error))?;
+        Ok(self.full_path(location))
     }
 
     /// Returns the client for Azure, if the store is of that kind.
@@ -115,7 +134,7 @@ impl BucketStore {
         parts: Vec<PartId>,
         mode: &PutMode,
     ) -> Result<PutResult> {
-        let path = self.full_path(location);
+        let path = self.changed_path(location)?;
         match (&*self.requests, self.requests.condition(mode)) {
             (OwnRequests::S3(_), None) | (OwnRequests::Google(_), _) => {
                 self.parts.complete_multipart(&path, id, parts).await
@@ -177,6 +196,15 @@ impl BucketStore {
     }
 }
 
+fn is_directory_blob(found: &GetResult) -> bool {
+    let mut attributes = found.attributes.iter();
+    found.meta.size == 0
+        && attributes.any(|(name, value)| match name {
+            Attribute::Metadata(name) => marks_directory(name, value),
+            _ => false,
+        })
+}
+
 /// Refuses a value that no header can have. The crate `object_store` would panic.
 fn check_header_value(value: &AttributeValue) -> Result<()> {
     if value.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
@@ -220,7 +248,7 @@ impl ObjectStore for BucketStore {
         mut options: PutOptions,
     ) -> Result<PutResult> {
         options.attributes = self.stored_attributes(&options.attributes)?;
-        let path = self.full_path(location);
+        let path = self.changed_path(location)?;
         let Some(azure) = self.azure() else {
             return self.objects.put_opts(&path, payload, options).await;
         };
@@ -247,16 +275,27 @@ impl ObjectStore for BucketStore {
     ) -> Result<Box<dyn MultipartUpload>> {
         options.attributes = self.stored_attributes(&options.attributes)?;
         self.objects
-            .put_multipart_opts(&self.full_path(location), options)
+            .put_multipart_opts(&self.changed_path(location)?, options)
             .await
     }
 
     async fn get_opts(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
-        let (path, is_head) = (self.full_path(location), options.head);
+        let path = self.read_path(location)?;
+        let is_head = options.head;
         let mut result = match self.objects.get_opts(&path, options).await {
+            Err(error @ Error::Generic { .. }) if TargetError::find(&error).is_none() => {
+                let text = "the response for this object is not that of an object store: check the endpoint";
+                return Err(into_error(STORE, TargetError::of_request(text)));
+            }
             Err(error) if is_head => return Err(self.explain(&path, error).await),
             result => result?,
         };
+        if self.azure().is_some() && is_directory_blob(&result) {
+            return Err(Error::NotFound {
+                path: path.to_string(),
+                source: "the blob is a directory".into(),
+            });
+        }
         result.meta = strip_meta(&self.prefix, result.meta);
         result.attributes = self.shown_attributes(result.attributes);
         Ok(result)
@@ -266,10 +305,13 @@ impl ObjectStore for BucketStore {
     fn delete_stream(&self, locations: BoxStream<'static, Result<Path>>) -> BoxStream<'static, Result<Path>> {
         let (objects, requests) = (Arc::clone(&self.objects), Arc::clone(&self.requests));
         let prefix = self.prefix.clone();
+        let key_rules = self.key_rules;
         let delete = move |location: Result<Path>| {
             let (objects, requests, prefix) = (Arc::clone(&objects), Arc::clone(&requests), prefix.clone());
             async move {
                 let location = location?;
+                let checked = key_rules.check_change(location.as_ref());
+                checked.map_err(|error| into_error(STORE, error))?;
                 let path: Path = prefix.parts().chain(location.parts()).collect();
                 let deleted = match &*requests {
                     OwnRequests::Azure(azure) => azure.delete(&path, &[]).await,
@@ -318,7 +360,8 @@ impl ObjectStore for BucketStore {
 
     /// Copies an object. Succeeds only after the store has reported that the copy is complete.
     async fn copy_opts(&self, from: &Path, to: &Path, options: CopyOptions) -> Result<()> {
-        let (from, to) = (self.full_path(from), self.full_path(to));
+        let from = self.read_path(from)?;
+        let to = self.changed_path(to)?;
         match (self.azure(), options.mode) {
             (Some(azure), CopyMode::Overwrite) => azure.copy(&from, &to, &[]).await.map(drop),
             (Some(azure), CopyMode::Create) => {
@@ -342,7 +385,7 @@ impl MultipartStore for BucketStore {
         mut options: PutMultipartOptions,
     ) -> Result<MultipartId> {
         options.attributes = self.stored_attributes(&options.attributes)?;
-        let path = self.full_path(path);
+        let path = self.changed_path(path)?;
         if self.azure().is_none() {
             return self.parts.create_multipart_opts(&path, options).await;
         }
@@ -358,9 +401,10 @@ impl MultipartStore for BucketStore {
         index: usize,
         payload: PutPayload,
     ) -> Result<PartId> {
+        let own_path = self.changed_path(path)?;
         let path = match self.azure() {
             Some(_) => self.blocks_path(path, &BlockUpload::parse(id)?),
-            None => self.full_path(path),
+            None => own_path,
         };
         self.parts.put_part(&path, id, index, payload).await
     }

@@ -13,11 +13,12 @@ use object_store::{ClientConfigKey, ObjectStore, StaticCredentialProvider};
 use serde_json::{Map, Value};
 
 use super::azure::AzureRequests;
-use super::google::{GoogleRequests, WithoutTranscoding};
+use super::google::GoogleRequests;
 use super::http_client::ObjectClient;
 use super::s3::S3Requests;
 use super::{BucketStore, OwnRequests};
 use crate::error::TargetError;
+use crate::key_rules::KeyRules;
 use crate::settings::{
     AzureTarget, GcsTarget, S3Target, TargetCredentials, TargetKind, TargetSettings, UploadChecksum,
 };
@@ -52,6 +53,7 @@ fn bucket<S: ObjectStore + MultipartStore>(
         parts: objects,
         requests: Arc::new(requests),
         prefix: prefix.clone(),
+        key_rules: KeyRules::of(&settings.kind),
         storage_class: settings.storage_class.clone(),
     })
 }
@@ -216,9 +218,7 @@ fn open_gcs(
         .with_bucket_name(&target.bucket)
         .with_retry(client.retries())
         .with_config(GoogleConfigKey::Client(ClientConfigKey::AllowHttp), "false")
-        .with_http_connector(WithoutTranscoding(
-            client.for_store(lacks_credentials, "GOOGLE_SERVICE_ACCOUNT"),
-        ))
+        .with_http_connector(client.for_store(lacks_credentials, "GOOGLE_SERVICE_ACCOUNT"))
         .build()
         .map_err(|_| TargetError::of_target("serviceAccountKey is wrong: its private key cannot be read"))?;
     let requests = GoogleRequests {

@@ -8,6 +8,7 @@ use tokio::sync::OwnedMutexGuard;
 
 use super::PartnerError;
 use crate::TargetError;
+use crate::key_rules::KeyRules;
 
 /// Returns true if a name can be part of a path. A line break would end a command of FTP.
 pub(crate) fn is_valid_name(name: &str) -> bool {
@@ -17,7 +18,7 @@ pub(crate) fn is_valid_name(name: &str) -> bool {
 /// Refuses a path that could leave the directory of the target, or that no request can contain.
 pub(super) fn check_path(path: &str) -> Result<(), PartnerError> {
     if path.is_empty() || path.split('/').all(is_valid_name) {
-        return Ok(());
+        return KeyRules::Files.check_read(path).map_err(PartnerError::NotDone);
     }
     Err(PartnerError::NotDone(TargetError::of_object(format!(
         "cannot use the path {path:?}: it has an empty name, a name of dots, or a control character"

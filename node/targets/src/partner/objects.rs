@@ -1,6 +1,7 @@
 //! Partner that is an object store.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -10,7 +11,7 @@ use object_store::multipart::{MultipartStore as _, PartId};
 use object_store::path::Path;
 use object_store::{
     Attribute, Attributes, Error, GetOptions, MultipartId, ObjectMeta, ObjectStore as _, ObjectStoreExt as _,
-    PutMode, PutMultipartOptions, PutOptions, PutPayload,
+    PutMode, PutMultipartOptions, PutOptions, PutPayload, PutResult,
 };
 
 use super::content::with_length;
@@ -33,7 +34,7 @@ pub(crate) struct ObjectPartner {
     /// Client that sends each request once.
     writer: Arc<BucketStore>,
     /// False if the store has no conditional writes.
-    sends_conditions: bool,
+    sends_conditions: AtomicBool,
     locks: NameLocks,
 }
 
@@ -99,17 +100,28 @@ impl ObjectPartner {
         Self {
             retrying,
             writer,
-            sends_conditions,
+            sends_conditions: sends_conditions.into(),
             locks: NameLocks::default(),
         }
     }
 
-    fn mode(&self, may_replace: bool) -> PutMode {
-        if self.sends_conditions && !may_replace {
-            PutMode::Create
-        } else {
-            PutMode::Overwrite
+    /// Sends the request that makes an object visible, after [`Self::check_writable`].
+    ///
+    /// Repeats it without its condition if the store implements none, as a bucket mirror does.
+    async fn publish<F: Future<Output = Result<PutResult, Error>>>(
+        &self,
+        may_replace: bool,
+        send: impl Fn(PutMode) -> F,
+    ) -> Result<(), PartnerError> {
+        if !may_replace && self.sends_conditions.load(Ordering::Relaxed) {
+            match send(PutMode::Create).await.map_err(outcome) {
+                Err(PartnerError::NotDone(error)) if error.is_rejected_as_unsupported() => {}
+                sent => return sent.map(drop),
+            }
         }
+        send(PutMode::Overwrite).await.map_err(outcome)?;
+        self.sends_conditions.fetch_and(may_replace, Ordering::Relaxed);
+        Ok(())
     }
 
     async fn list_pages(
@@ -184,15 +196,15 @@ impl ObjectPartner {
         }
         let chunks: Vec<Bytes> = content.try_collect().await?;
         self.check_writable(location, write.may_replace).await?;
-        let options = PutOptions {
-            mode: self.mode(write.may_replace),
-            attributes,
-            ..PutOptions::default()
+        let payload = PutPayload::from_iter(chunks);
+        let put = |mode| {
+            let options = PutOptions {
+                mode,
+                ..attributes.clone().into()
+            };
+            self.writer.put_opts(location, payload.clone(), options)
         };
-        let put = self
-            .writer
-            .put_opts(location, PutPayload::from_iter(chunks), options);
-        put.await.map(drop).map_err(outcome)
+        self.publish(write.may_replace, put).await
     }
 
     async fn put_parts(
@@ -234,11 +246,10 @@ impl ObjectPartner {
     ) -> Result<(), PartnerError> {
         // The upload of the parts may have taken hours.
         self.check_writable(location, may_replace).await?;
-        let completed = self
-            .writer
-            .complete_if(location, id, parts, &self.mode(may_replace))
-            .await;
-        completed.map(drop).map_err(outcome)
+        let parts = &parts;
+        let complete =
+            |mode| async move { self.writer.complete_if(location, id, parts.clone(), &mode).await };
+        self.publish(may_replace, complete).await
     }
 
     async fn copy_and_delete(&self, from: &str, to: &str, may_replace: bool) -> Result<(), PartnerError> {
