@@ -154,6 +154,24 @@ impl BinExpiry<'_> {
         Ok(())
     }
 
+    /// Returns the space above the low-water mark at which the bins give way, and their least advance.
+    ///
+    /// A bucket mirror needs room to buffer and cache, and keeps filling the bins with the files that programs take.
+    fn margins(&self, free_bytes: u64, low_water_bytes: u64) -> (u64, u64) {
+        let doubled = low_water_bytes.saturating_mul(2);
+        let has_buckets = || {
+            self.registry
+                .current()
+                .resources()
+                .any(|one| one.is_bucket_mirror())
+        };
+        if free_bytes < doubled && has_buckets() {
+            return (low_water_bytes, doubled);
+        }
+        let reserve = low_water_bytes / filegrid_store::limits::BIN_RESERVE_PART;
+        (reserve, reserve)
+    }
+
     /// Removes the oldest entries of all bins if the disk is nearly full, and that lets uploads continue.
     async fn free_disk(&mut self) -> Result<(), Error> {
         let Some(disk) = self.store.disk_space().await else {
@@ -162,13 +180,13 @@ impl BinExpiry<'_> {
         let (low_water_bytes, returnable) = (self.store.low_water_bytes(), &self.context.shared.returnable);
         let (logs, bin_bytes) = (returnable.of_logs(), self.context.health.usage().bin_bytes);
         let needed = returnable.wanted_by_uploads().unwrap_or(low_water_bytes);
-        let (reserve, reachable) = (
-            low_water_bytes / filegrid_store::limits::BIN_RESERVE_PART,
-            disk.free_bytes.saturating_add(logs.bytes),
-        );
-        let can_help =
-            returnable.expected_cache_bytes() == 0 && reachable.saturating_add(bin_bytes) >= needed;
-        let is_short = disk.free_bytes < needed.max(low_water_bytes.saturating_add(reserve));
+        // Caches give way first, so their bytes count as free.
+        let cache_bytes = returnable.expected_cache_bytes();
+        let free_bytes = disk.free_bytes.saturating_add(cache_bytes);
+        let reachable = free_bytes.saturating_add(logs.bytes);
+        let (reserve, least_advance) = self.margins(free_bytes, low_water_bytes);
+        let can_help = reachable.saturating_add(bin_bytes) >= needed;
+        let is_short = free_bytes < needed.max(low_water_bytes.saturating_add(reserve));
         let is_growing = self.pace.is_growing(disk.free_bytes);
         let (mut associations, mut oldest_ms, mut own_bytes) = (Vec::new(), None, 0_u64);
         for association in if is_short && can_help {
@@ -196,13 +214,13 @@ impl BinExpiry<'_> {
         if !self.pace.may_release(clock::monotonic(), is_busy) {
             return Ok(());
         }
-        let limits = (reserve, disk.total_bytes / ADVANCE_MAX_PART);
+        let limits = (least_advance, disk.total_bytes / ADVANCE_MAX_PART);
         let advance = self
             .pace
-            .next_advance(clock::monotonic(), disk.free_bytes < needed, limits);
+            .next_advance(clock::monotonic(), free_bytes < needed, limits);
         let wanted = needed.max(low_water_bytes.saturating_add(advance));
         // The shards share the disk, and each frees as much as its part of the bins.
-        let missing = u128::from(wanted.saturating_sub(disk.free_bytes)) * u128::from(own_bytes);
+        let missing = u128::from(wanted.saturating_sub(free_bytes)) * u128::from(own_bytes);
         let missing = u64::try_from(missing / u128::from(bin_bytes.max(own_bytes))).unwrap_or(u64::MAX);
         let (age_ms, mut released) = ((trusted_clock::stamp_ms() - oldest_ms).max(0), 0_u64);
         // A client that keeps failing or rewriting must not displace deleted files.

@@ -15,7 +15,8 @@ use std::ops::ControlFlow;
 
 use crate::walk::read_row;
 use crate::{
-    Actor, AssociationId, DirId, ROOTS, Row, RowRef, TreeError, View, list_dir, list_dir_back, root_name,
+    Actor, AssociationId, DirId, Id, ROOTS, Row, RowRef, TreeError, View, keys, list_dir, list_dir_back,
+    root_name,
 };
 
 /// Kinds of entries that go to the bin. All others are removed for good.
@@ -247,6 +248,26 @@ impl BinEntry {
             // An entry without details counts as very old.
             deletion: row.deletion().unwrap_or_default(),
             row,
+        }
+    }
+}
+
+/// Returns true if a directory is in a bin, or below a directory there.
+///
+/// # Errors
+///
+/// If rows cannot be read.
+pub fn is_in_bin(view: &dyn View, directory: DirId) -> Result<bool, TreeError> {
+    let mut at = directory;
+    loop {
+        let mut place = Vec::new();
+        view.get(&keys::parent(at), &mut |value| place = value.to_vec())?;
+        let Some((above, name)) = place.split_first_chunk() else {
+            return Ok(false);
+        };
+        at = Id(*above);
+        if at == ROOTS {
+            return Ok(name.ends_with(b".bin"));
         }
     }
 }

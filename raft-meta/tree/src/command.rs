@@ -252,6 +252,15 @@ pub enum Command {
         /// True if the bin has no older ones. The next search for these then begins after them.
         are_oldest: bool,
     },
+    /// Removes files with local content from a directory in the bin for good.
+    ///
+    /// Ignores other entries, and a directory that has left the bin.
+    PurgeLocal {
+        /// ID of the directory, at any depth.
+        directory: DirId,
+        /// Names of the files.
+        names: Vec<String>,
+    },
     /// Removes all entries of the bin for good.
     EmptyBin,
     /// Ends the hold on a [replaced version](crate::HeldVersion).

@@ -11,9 +11,10 @@ use std::ops::ControlFlow;
 use filegrid_base::trusted_clock::TrustedTime;
 use filegrid_base::uring;
 use filegrid_tree::{
-    AssociationId, Bin, BinEntry, Command, DirId, Id, Protocol, ROOTS, RowKind, Spare, View, keys,
+    AssociationId, Bin, BinEntry, Command, Id, Protocol, Row, RowKind, Spare, View, is_in_bin,
 };
 
+use super::bin_directory::LocalFiles;
 use super::commit::ChangePins;
 use super::{ChangeSource, Committer, Submission};
 use crate::usage::{QuotaExceeded, QuotaLimit, QuotaOwner, Usage, UsageKey, UsageTable};
@@ -53,6 +54,8 @@ struct BinPurge<'a> {
     after: Option<String>,
     /// True until an entry stays.
     are_oldest: bool,
+    /// Rest of the last entry, if only its local files go.
+    local_files: LocalFiles,
 }
 
 impl BinPurge<'_> {
@@ -67,6 +70,7 @@ impl BinPurge<'_> {
             released: Usage::default(),
             after: None,
             are_oldest: true,
+            local_files: LocalFiles::default(),
         }
     }
 
@@ -83,6 +87,16 @@ impl BinPurge<'_> {
     /// Returns the command for the next entries; `None` if enough is released, or nothing more can be.
     async fn next(&mut self, view: impl Fn() -> Box<dyn View + Send>) -> Result<Option<Command>, StoreError> {
         loop {
+            let wanted_bytes = self.needed.minus(&self.released).bytes;
+            let step = self.local_files.step(view().as_ref(), wanted_bytes)?;
+            if let Some((command, bytes)) = step {
+                if bytes > 0 {
+                    self.released.bytes = self.released.bytes.saturating_add(bytes);
+                    return Ok(Some(command));
+                }
+                uring::yield_now().await;
+                continue;
+            }
             let Some(ids) = self.select(view().as_ref())? else {
                 return Ok(None);
             };
@@ -106,12 +120,24 @@ impl BinPurge<'_> {
                 break;
             }
             let mut usage = UsageTable::default().entry_usage(self.association, &entry.row, view)?;
+            let has_remote_files = usage.evicted_bytes > 0 || usage.archived_bytes > 0;
             if self.frees_disk {
                 (usage.bytes, usage.evicted_bytes) = (usage.local_bytes(), 0);
             }
             let stays = self.kept == Some(entry.id.as_str())
                 || (self.only.is_some() && entry.deletion.spare != self.only);
-            if (missing.entries > 0 || usage.bytes > 0) && !stays {
+            let is_due = (missing.entries > 0 || usage.bytes > 0) && !stays;
+            if let Row::Dir(directory) = &entry.row
+                && is_due
+                && self.frees_disk
+                && missing.entries == 0
+                && has_remote_files
+            {
+                self.local_files = LocalFiles::of(directory.id);
+                self.are_oldest = false;
+                last = Some(entry.id);
+                break;
+            } else if is_due {
                 self.released = self.released.plus(&usage);
                 ids.push(entry.id.clone());
             } else {
@@ -180,7 +206,7 @@ impl Store {
 
     /// Removes the oldest entries of a bin that were deleted up to a time, until they release `bytes`.
     ///
-    /// Entries without bytes on this node stay. Returns the released bytes, which become free in the background.
+    /// Files without bytes on this node stay. Returns the released bytes, which become free in the background.
     ///
     /// # Errors
     ///
@@ -535,20 +561,4 @@ fn needed_by(exceeded: &QuotaExceeded) -> Option<Usage> {
         evicted_bytes: 0,
         entries,
     })
-}
-
-/// Returns true if a directory is in a bin, or below a directory there.
-fn is_in_bin(view: &dyn View, directory: DirId) -> Result<bool, StoreError> {
-    let mut at = directory;
-    loop {
-        let mut place = Vec::new();
-        view.get(&keys::parent(at), &mut |value| place = value.to_vec())?;
-        let Some((above, name)) = place.split_first_chunk() else {
-            return Ok(false);
-        };
-        at = Id(*above);
-        if at == ROOTS {
-            return Ok(name.ends_with(b".bin"));
-        }
-    }
 }

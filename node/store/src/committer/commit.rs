@@ -380,6 +380,7 @@ fn is_foreground(command: &Command) -> bool {
         | Command::All(_) => true,
         Command::SetSha256 { .. }
         | Command::PurgeBin { .. }
+        | Command::PurgeLocal { .. }
         | Command::CreateRoot
         | Command::RecoverRoot { .. }
         | Command::StoreEvents => false,
@@ -411,6 +412,7 @@ pub(super) fn priority_of(command: &Command) -> WritePriority {
         Command::Delete { .. }
         | Command::Remove { .. }
         | Command::PurgeBin { .. }
+        | Command::PurgeLocal { .. }
         | Command::EmptyBin
         | Command::Relocate { .. }
         | Command::Offload { .. } => WritePriority::Delete,

@@ -7,6 +7,7 @@
 mod activities;
 mod apply;
 mod bin;
+mod bin_directory;
 mod change_tail;
 mod commit;
 mod compact;

@@ -14,7 +14,7 @@ use super::path_limits::limit_of_move;
 use crate::bin::{entry_id, first_position, position_of};
 use crate::{
     Bin, Deletion, DirId, EventKind, Extent, FileContent, FileRow, Leaving, NewFile, Op, PathSize,
-    Precondition, ROOTS, Row, Spare, TreeError, TreePath, bin_name, root_name,
+    Precondition, ROOTS, Row, Spare, TreeError, TreePath, bin_name, is_in_bin, root_name,
 };
 
 impl Resolver<'_> {
@@ -242,6 +242,20 @@ impl Resolver<'_> {
         if let Some(last) = last.and_then(|id| position_of(id)) {
             bin.set_bin_start(last.max(bin.bin_start()));
             self.push(Op::put(ROOTS, &name, Row::Dir(bin)), None);
+        }
+        Ok(())
+    }
+
+    pub(super) fn purge_local(&mut self, directory: DirId, names: &[String]) -> Result<(), TreeError> {
+        if !is_in_bin(self.view, directory)? {
+            return Ok(());
+        }
+        for name in names {
+            if let Some(row) = self.row(directory, name)?
+                && matches!(&row, Row::File(file) if !file.is_remote())
+            {
+                self.push(Op::removal(directory, name, &row), None);
+            }
         }
         Ok(())
     }

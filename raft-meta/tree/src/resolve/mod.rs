@@ -179,6 +179,7 @@ impl<'a> Resolver<'a> {
             Command::Remove { path, what } => self.remove(path, *what),
             Command::KeepUnconfirmed { path, content, base } => self.keep_unconfirmed(path, content, *base),
             Command::Restore { id, to } => self.restore(id, to.as_ref()),
+            Command::PurgeLocal { directory, names } => self.purge_local(*directory, names),
             Command::PurgeBin { ids, are_oldest } => self.purge_bin(ids, *are_oldest),
             Command::EmptyBin => self.empty_bin(),
             Command::Release { name, fate } => self.release(name, fate),

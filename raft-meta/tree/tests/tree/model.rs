@@ -141,6 +141,7 @@ impl Model {
             | Command::KeepUnconfirmed { .. }
             | Command::Restore { .. }
             | Command::PurgeBin { .. }
+            | Command::PurgeLocal { .. }
             | Command::EmptyBin
             | Command::SettlePlaceholder { .. } => panic!("the model does not know {command:?}"),
             Command::SetSha256 { .. } => noted.iter().for_each(|noted| done.sum(noted)),

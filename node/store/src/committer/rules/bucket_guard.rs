@@ -2,10 +2,12 @@
 
 use filegrid_tree::{AssociationId, Command, TreePath};
 
-use crate::{ChangeSource, EventSignal, StoreError};
+use crate::{ChangeSource, Claimant, EventSignal, StoreError};
 
 /// Knows the directories of bucket mirrors. Committers call it, so it must not wait.
-pub trait BucketGuard: Send + Sync {
+///
+/// It claims the versions that are replaced before they are sent.
+pub trait BucketGuard: Claimant {
     /// Checks a command before it is resolved.
     ///
     /// # Errors
