@@ -310,7 +310,8 @@ fn concurrent_appends(site: &Site) {
     let mut quick = sftp(site);
     let (first, second) = (append(&mut quick, b"1"), append(&mut slow, b"2"));
     assert_eq!(quick.close(&first), sftp::OK);
-    assert_content(site, "/log", &[&content[..], b"1"].concat());
+    // The bucket receives the file only after the other appends.
+    assert!(site.get(&in_tree("/log")).unwrap().0 == [&content[..], b"1"].concat());
     assert_eq!(slow.close(&second), sftp::OK);
     data.write_all(b"3").unwrap();
     drop(data);

@@ -129,8 +129,6 @@ fn check_life(server: &TargetServer, honoured: [bool; 3]) {
         write("in/a +%ü.txt", b"adopted"),
         write("edited", b"old"),
         write("gone", b"1"),
-        // Without an object that remains, the bucket would count as emptied.
-        write("kept", b"3"),
     ]);
     let mirror = create_mirror(node, target, json!({"path": "/b", "mode": "bucket"}));
     let settle = || {

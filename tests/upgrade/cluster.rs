@@ -106,24 +106,6 @@ impl Cluster {
         serde_json::from_str(&curl(&["-X", method, &url, "-H", &token])).unwrap()
     }
 
-    /// Creates a flow at the first node, and returns the response.
-    fn create_flow(&self, token: &str, has_every_version: bool) -> String {
-        let url = format!("http://127.0.0.1:{}/flows", self.port + 11);
-        let from = json!({"path": format!("/in-{has_every_version}")});
-        let flow = json!({"from": from, "to": {"path": "/out"}, "everyVersion": has_every_version});
-        curl(&[&url, "-H", token, "--json", &flow.to_string()])
-    }
-
-    /// Creates an S3 target at the first node, and returns the response. Nothing connects to the target.
-    fn create_target(&self, token: &str, encryption: Option<&str>) -> String {
-        let url = format!("http://127.0.0.1:{}/targets", self.port + 11);
-        let target = json!({
-            "name": "bucket", "kind": "s3", "endpoint": "https://s3.invalid", "bucket": "files", "accessKeyId": "id",
-            "secretAccessKey": "secret", "serverSideEncryption": encryption,
-        });
-        curl(&[&url, "-H", token, "--json", &target.to_string()])
-    }
-
     /// Waits until the cluster version and the levels of the members, then of both nodes, are these.
     fn wait_for_levels(&self, expected: [&str; 6]) {
         poll(|| {
@@ -155,7 +137,7 @@ impl Cluster {
         poll(|| process.try_wait().unwrap().is_some());
         let log = std::fs::read_to_string(self.home.join(directory).join("log")).unwrap();
         assert!(
-            log.contains("it was written by filegrid 0.5.0"),
+            log.contains("it was written by filegrid 0.6.0"),
             "{directory}: {log}"
         );
     }
@@ -399,7 +381,7 @@ fn groups_fail_over_in_both_directions_while_versions_are_mixed() {
 fn the_cluster_version_is_raised_only_after_the_upgrade() {
     let (old, new) = (&release_programs::below_own_level(), built_programs::directory());
     let directory = tempfile::tempdir().unwrap();
-    let (mut cluster, _, tokens) = create(directory.path(), ports::reserve(), old);
+    let (mut cluster, _, _) = create(directory.path(), ports::reserve(), old);
     let undrain = |cluster: &Cluster| poll(|| cluster.ctl(&["node", "undrain", &cluster.node_id(0)]).is_ok());
     undrain(&cluster);
 
@@ -407,28 +389,13 @@ fn the_cluster_version_is_raised_only_after_the_upgrade() {
     cluster.replace("node-1", new);
     let admin = ("127.0.0.1", cluster.port + 13);
     poll(|| TcpStream::connect(admin).is_ok());
-    cluster.refuses_to_raise("member 1 still runs version 0.4");
+    cluster.refuses_to_raise("member 1 still runs version 0.5");
     cluster.replace_member(1, new);
-    cluster.wait_for_levels(["0.4", "0.5", "0.4", "0.4", "0.5", "0.4"]);
-    cluster.refuses_to_raise("member 2 still runs version 0.4");
-
-    // Old processes receive no setting that they would misread. Turning an option off needs no new version.
-    let refused = cluster.create_flow(&tokens[0], true);
-    assert!(refused.contains("still runs version 0.4"), "{refused}");
-    let created = cluster.create_flow(&tokens[0], false);
-    assert!(created.contains(r#""everyVersion":false"#), "{created}");
-    let refused = cluster.create_target(&tokens[0], Some("AES256"));
-    assert!(refused.contains("still runs version 0.4"), "{refused}");
-    let created = cluster.create_target(&tokens[0], None);
-    assert!(created.contains(r#""serverSideEncryption":null"#), "{created}");
-    let target: Value = serde_json::from_str(&created).unwrap();
-    let mirror = json!({"target": target["id"], "mode": "bucket", "enabled": false}).to_string();
-    let url = format!("http://127.0.0.1:{}/mirrors", cluster.port + 11);
-    let refused = curl(&[&url, "-H", &tokens[0], "--json", &mirror]);
-    assert!(refused.contains("still runs version 0.4"), "{refused}");
+    cluster.wait_for_levels(["0.5", "0.6", "0.5", "0.5", "0.6", "0.5"]);
+    cluster.refuses_to_raise("member 2 still runs version 0.5");
 
     // The console of each version shows the node of the other one.
-    for (asked, other, version) in [(0, 1, "0.4.2"), (1, 0, env!("CARGO_PKG_VERSION"))] {
+    for (asked, other, version) in [(0, 1, "0.5.0"), (1, 0, env!("CARGO_PKG_VERSION"))] {
         poll(|| {
             let status = cluster.admin(asked, "GET", "/admin/status");
             let mut items = status["items"].as_array().unwrap().iter();
@@ -445,38 +412,31 @@ fn the_cluster_version_is_raised_only_after_the_upgrade() {
 
     cluster.replace_member(2, new);
     cluster.replace_member(3, new);
-    let old_node = format!("node {} still runs version 0.4", cluster.node_id(1));
+    let old_node = format!("node {} still runs version 0.5", cluster.node_id(1));
     cluster.refuses_to_raise(&old_node);
     cluster.replace("node-2", new);
-    cluster.wait_for_levels(["0.4", "0.5", "0.5", "0.5", "0.5", "0.5"]);
+    cluster.wait_for_levels(["0.5", "0.6", "0.6", "0.6", "0.6", "0.6"]);
 
     // Until the version is raised, each process can be rolled back.
     cluster.replace("node-2", old);
     cluster.refuses_to_raise(&format!("node {} ", cluster.node_id(1)));
     cluster.replace_member(3, old);
-    cluster.wait_for_levels(["0.4", "0.5", "0.5", "0.4", "0.5", "0.4"]);
+    cluster.wait_for_levels(["0.5", "0.6", "0.6", "0.5", "0.6", "0.5"]);
     cluster.replace("node-2", new);
     cluster.replace_member(3, new);
-    cluster.wait_for_levels(["0.4", "0.5", "0.5", "0.5", "0.5", "0.5"]);
+    cluster.wait_for_levels(["0.5", "0.6", "0.6", "0.6", "0.6", "0.6"]);
 
     assert_eq!(
         cluster.ctl(&["cluster", "raise-version"]).unwrap()["version"],
-        "0.5"
+        "0.6"
     );
     for directory in ["node-2", "cluster/member-3"] {
         let mark = cluster.home.join(directory).join("data/version");
-        poll(|| std::fs::read_to_string(&mark).unwrap() == "0.5.0\n");
+        poll(|| std::fs::read_to_string(&mark).unwrap() == "0.6.0\n");
         cluster.refuses_to_start(directory, old);
         cluster.start(directory, new);
     }
-    cluster.wait_for_levels(["0.5"; 6]);
-    poll(|| {
-        cluster
-            .create_flow(&tokens[0], true)
-            .contains(r#""everyVersion":true"#)
-    });
-    let created = cluster.create_target(&tokens[0], Some("AES256"));
-    assert!(created.contains(r#":"AES256""#), "{created}");
+    cluster.wait_for_levels(["0.6"; 6]);
 
     // An old member with an empty directory is not admitted either.
     let (authority, address) = (
@@ -496,6 +456,6 @@ fn the_cluster_version_is_raised_only_after_the_upgrade() {
     cluster.start("cluster/member-4", old);
     poll(|| TcpStream::connect(&address).is_ok());
     let refused = cluster.ctl(&["cluster", "add", "4", &address]).unwrap_err();
-    assert!(refused.contains("member 4: it runs version 0.4"), "{refused}");
+    assert!(refused.contains("member 4: it runs version 0.5"), "{refused}");
     undrain(&cluster);
 }

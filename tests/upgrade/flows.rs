@@ -45,7 +45,7 @@ impl Client {
         serde_json::from_str(&self.until("200", route, &[])).unwrap()
     }
 
-    fn post(&self, route: &str) {
+    pub(super) fn post(&self, route: &str) {
         self.until("204", route, &["-X", "POST"]);
     }
 
@@ -54,7 +54,7 @@ impl Client {
     }
 
     /// Creates a resource, and returns its ID.
-    fn create(&self, route: &str, fields: &Value) -> String {
+    pub(super) fn create(&self, route: &str, fields: &Value) -> String {
         let created = self.until("201", route, &["--json", &fields.to_string()]);
         let created: Value = serde_json::from_str(&created).unwrap();
         created["id"].as_str().unwrap().to_owned()
@@ -67,7 +67,7 @@ impl Client {
     }
 
     /// Uploads a file to `/pay`.
-    fn pay(&self, name: &str, content: &str) {
+    pub(super) fn pay(&self, name: &str, content: &str) {
         let file = format!("f={content};filename={name}");
         let meta = r#"meta={"files":[{"field":"f","path":"/pay"}]}"#;
         self.until("200", "/api/upload", &["-F", &file, "-F", meta]);
@@ -75,7 +75,7 @@ impl Client {
 
     /// Waits until a list has exactly `count` items, and returns them.
     #[track_caller]
-    fn wait_for(&self, route: &str, count: usize) -> Vec<Value> {
+    pub(super) fn wait_for(&self, route: &str, count: usize) -> Vec<Value> {
         Patience::CLUSTER.poll(|| {
             let page = self.get(route);
             let items = page["items"].as_array().filter(|items| items.len() == count);
@@ -169,7 +169,7 @@ fn an_upgrade_neither_repeats_nor_skips_a_delivery() {
 #[test]
 #[ignore = "takes minutes; needs history, curl, vsftpd"]
 fn the_last_release_continues_flows_after_a_failover_and_a_rollback() {
-    let (old, new) = (&release_programs::below_own_level(), built_programs::directory());
+    let (old, new) = (&release_programs::of_0_4(), built_programs::directory());
     let bank = PartnerServer::start(PartnerKind::Vsftpd);
     let (directory, port) = (tempfile::tempdir().unwrap(), ports::reserve());
     let (mut cluster, _, tokens) = cluster::create(directory.path(), port, old);

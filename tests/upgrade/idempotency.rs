@@ -27,7 +27,7 @@ fn send_byte(client: &Client, (method, status): (&str, &str), route: &str, field
 #[test]
 #[ignore = "takes minutes; needs history, curl"]
 fn keys_outlast_a_failover_and_a_rollback_to_the_last_release() {
-    let (old, new) = (&release_programs::below_own_level(), built_programs::directory());
+    let (old, new) = (&release_programs::of_0_4(), built_programs::directory());
     let (directory, port) = (tempfile::tempdir().unwrap(), ports::reserve());
     let (mut cluster, _, tokens) = cluster::create(directory.path(), port, old);
     let [first, second] = [port + 11, port + 21].map(|port| Client {

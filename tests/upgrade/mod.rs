@@ -1,5 +1,6 @@
 //! Tests of upgrades from earlier versions.
 
+mod buckets;
 mod changelog;
 mod clients;
 mod cluster;

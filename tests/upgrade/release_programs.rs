@@ -19,9 +19,14 @@ pub(crate) fn below_own_level() -> PathBuf {
     build(&last_before(Level::OWN), "FILEGRID_LAST_LEVEL")
 }
 
-/// Replaces the program of a command by the last release below this protocol level.
+/// Returns the directory with the programs of the last release of 0.4. `FILEGRID_0_4` can name it.
+pub(crate) fn of_0_4() -> PathBuf {
+    build(&last_before(Level::V0_5), "FILEGRID_0_4")
+}
+
+/// Replaces the program of a command by the last release of 0.4.
 pub(crate) fn use_release(command: &mut Command) {
-    let mut release = Command::new(below_own_level().join("filegrid"));
+    let mut release = Command::new(of_0_4().join("filegrid"));
     let variables = command.get_envs().filter_map(|(key, value)| Some((key, value?)));
     release.args(command.get_args()).envs(variables);
     release.stdout(Stdio::piped()).stderr(Stdio::null());

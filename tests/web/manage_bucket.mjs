@@ -51,6 +51,8 @@ export async function storeInBucket(admin) {
   await customer.has({ "/orders/a.csv": 20, "/orders/new.csv": 0, "/orders/old.csv": 0 });
 
   for (const key of ["a.csv", "new.csv", "old.csv"]) change("DELETE", key);
+  const [{ id }] = (await send("GET", `${url}/mirrors`, token)).items;
+  change("DELETE", `../.filegrid/mirrors/${customer.key}/${id}/0`);
   await press(page, "Refresh");
   await admin.soon(admin.sees("are gone from the bucket"));
   await admin.check("details of an emptied bucket");

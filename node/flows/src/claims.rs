@@ -7,30 +7,27 @@
 //! quick succession.
 
 use std::cell::LazyCell;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use filegrid_auth::RegistryCache;
 use filegrid_base::error::Error;
-use filegrid_common::calendar::DAY_MS;
 use filegrid_common::registry::{Registry, Resource, ResourceKind};
 use filegrid_files::{Senders, has_successor};
 use filegrid_jobs::JobKey;
 use filegrid_store::Claimant;
-use filegrid_tree::{
-    AssociationId, Claim, Leaving, LeavingFile, Protocol, Row, Spare, TreePath, View, lookup,
-};
+use filegrid_tree::{AssociationId, Claim, Leaving, LeavingFile, Protocol, Row, TreePath, View, lookup};
 use parking_lot::{Mutex, RwLock};
 
 use crate::announcement::{Announcement, was_announced};
 use crate::context::FlowContext;
 use crate::held;
 use crate::job::{JOB_ROW, JobId, written_at};
-use crate::limits::{REWRITTEN_PATHS_MAX_COUNT, VALUED_VERSIONS_COUNT};
 use crate::memory::{Memory, RowChange, Taken, inherited};
 use crate::moved_source::present_plan;
 use crate::plan::FlowPlan;
+use crate::rewrites::Rewrites;
 use crate::route::route_of;
 use crate::superseded::Superseded;
 
@@ -41,14 +38,6 @@ pub(crate) struct Claims {
     /// Plans with the revisions of their flows.
     plans: RwLock<BTreeMap<JobKey, (u64, Arc<FlowPlan>)>>,
     rewrites: Mutex<Rewrites>,
-}
-
-/// Paths whose versions have gone to the bin on one day.
-#[derive(Default)]
-struct Rewrites {
-    day: i64,
-    /// For the hash of each path, the number of these versions and the last of them.
-    paths: HashMap<JobId, (u32, u64)>,
 }
 
 /// Place of a replaced version that a flow owes.
@@ -98,27 +87,6 @@ impl Claims {
         );
         plans.insert(key, (flow.revision, Arc::clone(&plan)));
         Some(plan)
-    }
-
-    /// Returns the kind of a version in the bin. Those of a device must not displace a replaced payment.
-    fn spare(&self, association: AssociationId, file: &LeavingFile<'_>) -> Spare {
-        let (day, mut rewrites) = (file.stamp.now_ms / DAY_MS, self.rewrites.lock());
-        if rewrites.day != day || rewrites.paths.len() >= REWRITTEN_PATHS_MAX_COUNT {
-            *rewrites = Rewrites {
-                day,
-                ..Rewrites::default()
-            };
-        }
-        let path = JobId::of_parts(&[association.as_bytes(), file.path.as_str().as_bytes()]);
-        let (count, last) = rewrites.paths.entry(path).or_default();
-        *count = count.saturating_add(u32::from(
-            std::mem::replace(last, file.row.version) != file.row.version,
-        ));
-        if *count > VALUED_VERSIONS_COUNT {
-            Spare::Surplus
-        } else {
-            Spare::Superseded
-        }
     }
 
     fn is_settled(&self, association: AssociationId, plan: &FlowPlan, file: &LeavingFile<'_>) -> bool {
@@ -256,7 +224,8 @@ impl Claimant for Claims {
                     };
                     let may_stay =
                         is_replaced && has_room && self.registry.user_limits(association, None).bin.days > 0;
-                    claim.spare = (may_stay && !keeps_all).then(|| self.spare(association, &file));
+                    claim.spare =
+                        (may_stay && !keeps_all).then(|| self.rewrites.lock().spare(association, &file));
                     let note = Superseded {
                         path: below.to_string(),
                         size: file.row.size,

@@ -42,7 +42,8 @@ pub(crate) const LOSS_LISTED_ROW: u8 = b'n';
 pub(crate) const DOUBTED_ROW: u8 = b'q';
 
 /// Returns the time at which a version was stored, in Unix milliseconds.
-pub(crate) fn written_at(file: &FileRow) -> i64 {
+#[must_use]
+pub fn written_at(file: &FileRow) -> i64 {
     file.updated_at.unwrap_or(file.created_at)
 }
 

@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use aws_lc_rs::digest;
 use bytes::Bytes;
-use filegrid_store::{FileStream, RemoteStore as _, StoreError};
+use filegrid_store::{EventLog, FileStream, RemoteStore as _, StoreError};
 use filegrid_targets::{OpenTarget, TargetError, TargetReader};
-use filegrid_tree::{FileRow, TreePath};
+use filegrid_tree::{AssociationId, FileRow, TreePath};
 use futures::StreamExt as _;
 use object_store::path::Path;
 use object_store::{
@@ -23,7 +23,7 @@ use crate::part_upload::PartUpload;
 const REFUSALS_MAX_COUNT: usize = 100;
 
 /// Version of a file to upload.
-#[derive(Debug, Clone, Copy)]
+#[derive(Clone, Copy)]
 pub struct FileToUpload<'a> {
     /// Association of the file, and writer of the object.
     pub owner: ObjectOwner,
@@ -40,7 +40,6 @@ pub struct FileToUpload<'a> {
 }
 
 /// Condition of the requests that change a key, and what has become of them.
-#[derive(Debug)]
 pub struct WriteGuard<'a> {
     /// Object that the key must have; `None` if it must be free.
     pub replaced: Option<&'a ObjectMeta>,
@@ -48,12 +47,43 @@ pub struct WriteGuard<'a> {
     pub is_unanswered: &'a Cell<bool>,
     /// Set when a part of a large file has arrived.
     pub has_progress: &'a Cell<bool>,
+    /// Stored before a request that changes the key.
+    pub record: Option<RequestRecord<'a>>,
+}
+
+/// Row that tells the next start that a request may be on its way.
+pub struct RequestRecord<'a> {
+    /// Log of the association.
+    pub events: (&'a EventLog, AssociationId),
+    /// Key and value.
+    pub row: (Vec<u8>, Vec<u8>),
+    /// Activities that are stored once, with the row.
+    pub activities: Vec<u8>,
+    /// Set once both are stored.
+    pub is_stored: &'a Cell<bool>,
 }
 
 impl WriteGuard<'_> {
-    /// Notes the result of a request.
-    pub(crate) fn note<T>(&self, result: Result<T, TargetError>) -> Result<T, TargetError> {
-        result.inspect_err(|error| self.is_unanswered.update(|was| was || !error.has_no_effect()))
+    /// Sends a request that changes the key, and notes if it gets no answer.
+    pub(crate) async fn send<T>(
+        &self,
+        request: impl Future<Output = Result<T, TargetError>>,
+    ) -> Result<T, TransferError> {
+        if let Some(record) = &self.record {
+            let (events, association) = record.events;
+            let (key, value) = record.row.clone();
+            let rows = vec![(key, Some(value))];
+            if record.activities.is_empty() || record.is_stored.get() {
+                events.write(association, rows).await?;
+            } else {
+                events
+                    .write_activities(association, record.activities.clone(), rows)
+                    .await?;
+            }
+            record.is_stored.set(true);
+        }
+        let result = request.await;
+        Ok(result.inspect_err(|error| self.is_unanswered.update(|was| was || !error.has_no_effect()))?)
     }
 }
 
@@ -235,14 +265,12 @@ pub async fn upload(
     file.check(crc32.finalize())?;
     let payload = PutPayload::from_iter(chunks);
     let etag = match file.guard {
-        Some(guard) => Some(
-            guard.note(
-                target
-                    .guarded()?
-                    .put(&location, payload, attributes, guard.replaced)
-                    .await,
-            )?,
-        ),
+        Some(guard) => {
+            let put = target
+                .guarded()?
+                .put(&location, payload, attributes, guard.replaced);
+            Some(guard.send(put).await?)
+        }
         None => {
             target
                 .store

@@ -437,6 +437,7 @@ fn health_and_metrics_show_all_faults_and_the_unsent_bytes() {
     let site = Site::start();
     let (node, mirror) = (&site.node, site.attach(&json!({})));
     site.delete_object();
+    site.s3.remove_identity();
     site.refresh(&mirror);
     poll(|| site.has_fault(&mirror, "removals"));
     node.put("/d/b/sent", b"123");

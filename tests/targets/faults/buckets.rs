@@ -17,14 +17,14 @@ use crate::targets::mirrors::{at_target, create_mirror, get, node, wait_until_cu
 use crate::targets::recovery::{lose_disk, with_node_of_cluster};
 
 /// A node whose directory `/b` is stored below the prefix `p` of a bucket.
-struct Site {
-    node: Server,
-    s3: FaultyStore<Store>,
-    mirror: String,
+pub(super) struct Site {
+    pub(super) node: Server,
+    pub(super) s3: FaultyStore<Store>,
+    pub(super) mirror: String,
 }
 
 impl Site {
-    fn start(mut node: Server, objects: &[(&str, &[u8])]) -> Self {
+    pub(super) fn start(mut node: Server, objects: &[(&str, &[u8])]) -> Self {
         let s3 = FaultyStore::s3();
         for (name, bytes) in objects {
             s3.store.insert(&format!("p/{name}"), bytes).unwrap();
@@ -39,15 +39,15 @@ impl Site {
         Self { node, s3, mirror }
     }
 
-    fn status(&self) -> Value {
+    pub(super) fn status(&self) -> Value {
         get(&self.node, &self.mirror)["status"].take()
     }
 
-    fn state(&self) -> Value {
+    pub(super) fn state(&self) -> Value {
         self.status()["health"]["state"].take()
     }
 
-    fn post(&self, action: &str, body: &Value) {
+    pub(super) fn post(&self, action: &str, body: &Value) {
         assert_eq!(
             self.node
                 .json(&self.node.token, &format!("{}/{action}", self.mirror), body)
@@ -56,7 +56,7 @@ impl Site {
         );
     }
 
-    fn object(&self, name: &str) -> Option<Vec<u8>> {
+    pub(super) fn object(&self, name: &str) -> Option<Vec<u8>> {
         self.s3.store.content(&format!("p/{name}"))
     }
 
@@ -206,12 +206,13 @@ fn the_bin_moved_files_and_readers_keep_content_whose_key_is_used_again() {
 
 #[test]
 #[ignore = "slow"]
-fn an_emptied_bucket_removes_no_file_and_a_verification_fills_it_again() {
+fn a_wiped_bucket_removes_no_file_and_a_verification_fills_it_again() {
     let site = Site::start(node(), &[("a", b"1"), ("b", b"2")]);
     for name in ["a", "b"] {
         assert_eq!(site.node.get(&format!("/b/{name}")).status, 200);
         site.delete_object(name);
     }
+    site.s3.remove_identity();
     site.node.put("/b/later", b"3");
     poll(|| site.object("later").is_some());
     site.post("refresh", &json!({}));
@@ -347,6 +348,18 @@ fn uploads_outgrow_the_disk_and_are_refused_only_while_the_bucket_is_down() {
         assert!(node.get(&format!("/b/{number}")).body == bytes[number..]);
         assert!(site.object(&number.to_string()).unwrap() == bytes[number..]);
     }
+}
+
+#[test]
+#[ignore = "needs loop, mkfs.ext4, root"]
+fn deleted_files_leave_room_for_the_cache() {
+    let (node, volume) = small_node();
+    let site = Site::start(node, &[]);
+    site.node.put("/deleted", &random_bytes(20 << 20, 1));
+    site.node.call("/api/delete", json!({"Filelist": ["/deleted"]}));
+    // Uploads still fit, but the node can cache nothing.
+    volume.leave_free(26);
+    poll_eq!(get(&site.node, "/bin")["items"].take(), json!([]));
 }
 
 #[test]

@@ -122,10 +122,16 @@ impl Container {
                 ),
                 false => format!("<Name>{}", escape(key)),
             };
+            let metadata = blob.fields.iter().filter_map(|(name, value)| {
+                let name = name.strip_prefix("x-ms-meta-")?;
+                (request.parameter("include") == Some("metadata"))
+                    .then(|| format!("<{name}>{value}</{name}>"))
+            });
             xml += &format!(
                 "<Blob>{name}</Name><Properties><Last-Modified>{MODIFIED}</Last-Modified><Etag>1</Etag>\
-                 <Content-Length>{}</Content-Length><Content-Type/></Properties></Blob>",
-                blob.content.len()
+                 <Content-Length>{}</Content-Length><Content-Type/></Properties><Metadata>{}</Metadata></Blob>",
+                blob.content.len(),
+                String::from_iter(metadata)
             );
         }
         let next = found.next().map(|_| (first + PAGE_MAX_COUNT).to_string());

@@ -8,8 +8,10 @@ mod container;
 mod encryption;
 mod flows;
 mod listings;
+mod mailbox;
 mod mirrors;
 mod s3;
+mod store_ways;
 
 use std::io::Result;
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -32,13 +34,13 @@ const LARGE_BYTES: usize = 9 << 20;
 type Fault<S> = Box<dyn FnMut(&S, &Request, &[u8]) -> Option<Result<Vec<u8>>> + Send>;
 
 /// Store in this process, whose responses a test can replace.
-struct FaultyStore<S> {
-    store: Arc<S>,
+pub(crate) struct FaultyStore<S> {
+    pub(crate) store: Arc<S>,
     fault: Arc<Mutex<Fault<S>>>,
     address: SocketAddr,
     is_stopped: Arc<AtomicBool>,
     /// Fields of a target that uses the store.
-    target: Value,
+    pub(crate) target: Value,
     directory: Option<TempDir>,
 }
 
@@ -72,7 +74,10 @@ impl<S: Send + Sync + 'static> FaultyStore<S> {
     }
 
     /// Replaces the fault.
-    fn fail(&self, fault: impl FnMut(&S, &Request, &[u8]) -> Option<Result<Vec<u8>>> + Send + 'static) {
+    pub(crate) fn fail(
+        &self,
+        fault: impl FnMut(&S, &Request, &[u8]) -> Option<Result<Vec<u8>>> + Send + 'static,
+    ) {
         *self.fault.lock().unwrap() = Box::new(fault);
     }
 
@@ -99,7 +104,7 @@ impl<S: Send + Sync + 'static> FaultyStore<S> {
 }
 
 impl FaultyStore<Store> {
-    fn s3() -> Self {
+    pub(crate) fn s3() -> Self {
         let directory = tempfile::tempdir().unwrap();
         let store = Store::open(&directory.path().join("objects")).unwrap();
         let target = json!({
@@ -108,6 +113,13 @@ impl FaultyStore<Store> {
         let mut server = Self::start(store, Store::respond, target);
         server.directory = Some(directory);
         server
+    }
+
+    /// Removes the objects by which mirrors recognise the bucket.
+    fn remove_identity(&self) {
+        let keys = self.store.keys(".filegrid/mirrors/");
+        assert!(!keys.is_empty());
+        keys.iter().for_each(|key| self.store.remove(key).unwrap());
     }
 
     /// Starts a store for a target of Google, whose XML API is that of S3.

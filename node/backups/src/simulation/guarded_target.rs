@@ -40,6 +40,10 @@ pub(super) struct GuardedState {
     pub(super) has_unique_tags: bool,
     /// True if a read gets the entity tag that it asks for, which is the same as a reader that checks none.
     pub(super) hides_changes: bool,
+    /// True if no listing lags behind the objects.
+    pub(super) has_consistent_listings: bool,
+    /// Addresses and contents that the node has written, in their order.
+    pub(super) arrivals: Vec<(String, Bytes)>,
     /// Requests that are on their way although the node has stopped waiting.
     pub(super) late: Vec<Request>,
     /// Contents that each address has had.
@@ -131,6 +135,9 @@ impl BucketState {
     ) -> String {
         self.guarded.serial += u32::from(self.guarded.has_unique_tags);
         self.guarded.written.insert((address.to_owned(), bytes.clone()));
+        if !is_foreign {
+            self.guarded.arrivals.push((address.to_owned(), bytes.clone()));
+        }
         let object = Object {
             bytes,
             attributes,
@@ -204,7 +211,7 @@ impl MemoryTarget {
                 Vec::from_iter(keys.map(|(key, object)| self.describe(Path::parse(key).unwrap(), object)));
             let next = objects.get(PAGE_COUNT - 1).map(|last| last.location.to_string());
             // The index of the store lags behind its objects.
-            objects.pop_if(|_| fault == Fault::Incomplete);
+            objects.pop_if(|_| fault == Fault::Incomplete && !state.guarded.has_consistent_listings);
             let text = Vec::from_iter(objects.iter().map(|object| object.location.as_ref())).join(" ");
             Ok((
                 (

@@ -13,6 +13,7 @@
 //! | `buckets`, `memory_target` | stores with their faults; a target at one of them |
 //! | `partners`, `debts`, `odd_partner`, `flow_cases` | flows: with odd servers; with reused names; their partner |
 //! | `bucket_mirror`, `guarded_target` | a bucket mirror with an outside writer; its conditional and late requests |
+//! | `mailbox` | a bucket mirror through which partners and programs exchange files |
 //! | `fence`, `protection`, `installation` | claims of a bucket; backups to a protecting target; the node of both |
 //! | `fixture`, `expectations`, `retention`, `target_change` | a node without faults; tests of single jobs with it |
 
@@ -28,6 +29,7 @@ pub(crate) mod fixture;
 mod flow_cases;
 mod guarded_target;
 mod installation;
+mod mailbox;
 mod memory_target;
 mod node;
 mod odd_partner;

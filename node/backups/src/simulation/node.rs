@@ -160,12 +160,31 @@ impl Node {
 
     /// Commits a command of a user, and purges the directories that it has removed for good.
     pub(crate) async fn change(&self, command: Command, bin: BinPolicy) -> Result<(), StoreError> {
-        self.commit(command, bin, Vec::new()).await?;
+        self.commit(Protocol::Api, command, bin, Vec::new()).await?;
         while self.committer.purge().await.unwrap() {}
         Ok(())
     }
 
     pub(crate) async fn upload(&self, path: &str, bytes: &Bytes, mtime: Option<i64>, bin: BinPolicy) {
+        self.publish(Protocol::Api, path, bytes, mtime, bin).await;
+    }
+
+    /// Uploads a file as the gate does for a protocol.
+    pub(super) async fn upload_by(&self, protocol: Protocol, path: &str, bytes: &Bytes, bin: BinPolicy) {
+        let senders = &self.lifecycle.context.senders;
+        let _hold =
+            (protocol != Protocol::Api).then(|| senders.hold(ASSOCIATION, &TreePath::from_walk(path)));
+        self.publish(protocol, path, bytes, None, bin).await;
+    }
+
+    async fn publish(
+        &self,
+        protocol: Protocol,
+        path: &str,
+        bytes: &Bytes,
+        mtime: Option<i64>,
+        bin: BinPolicy,
+    ) {
         let (content, blob) = self.store.hashed_content(bytes.clone()).await.unwrap();
         let file = NewFile {
             path: TreePath::from_walk(path),
@@ -177,20 +196,21 @@ impl Node {
             files: vec![file],
             make_parents: true,
         };
-        self.commit(publish, bin, blob.into_iter().collect())
+        self.commit(protocol, publish, bin, blob.into_iter().collect())
             .await
             .unwrap();
     }
 
     async fn commit(
         &self,
+        protocol: Protocol,
         command: Command,
         bin: BinPolicy,
         blobs: Vec<InlineBlob>,
     ) -> Result<(), StoreError> {
         let source = ChangeSource {
             bin,
-            ..Protocol::Api.into()
+            ..protocol.into()
         };
         let committed = self.store.commit(ASSOCIATION, source, command, blobs, Vec::new());
         committed.await.map(drop)

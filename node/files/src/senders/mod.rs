@@ -85,7 +85,8 @@ impl Uploader {
 }
 
 /// Returns true for the protocols of senders. REST, tus and links deliver a file in one change.
-pub(crate) fn delivers_in_steps(protocol: Protocol) -> bool {
+#[must_use]
+pub fn delivers_in_steps(protocol: Protocol) -> bool {
     match protocol {
         Protocol::Ftp | Protocol::Ftps | Protocol::Sftp | Protocol::Scp | Protocol::WebDav => true,
         Protocol::Api | Protocol::Web => false,
@@ -114,15 +115,21 @@ impl Senders {
         row: &FileRow,
         age: Duration,
     ) -> bool {
-        let busy = || {
-            self.with(association, |known, now| {
-                self.keys(path)
-                    .filter_map(|key| known.deliveries.busy_time(key, now))
-                    .max()
-            })
-        };
         // A whole quiet time lies between two uploads. Half of it allows for the difference of the two clocks.
-        !delivers_in_steps(row.protocol) || busy().is_none_or(|busy| age > busy + SENDER_QUIET_TIME / 2)
+        !delivers_in_steps(row.protocol)
+            || self
+                .busy_time(association, path)
+                .is_none_or(|busy| age > busy + SENDER_QUIET_TIME / 2)
+    }
+
+    /// Returns the time for which a path has been busy without a break; `None` if it is quiet.
+    #[must_use]
+    pub fn busy_time(&self, association: AssociationId, path: &TreePath) -> Option<Duration> {
+        self.with(association, |known, now| {
+            self.keys(path)
+                .filter_map(|key| known.deliveries.busy_time(key, now))
+                .max()
+        })
     }
 
     /// Returns the keys of the root, of each further directory above a path, and of the path.
@@ -157,7 +164,9 @@ impl Senders {
         work(table.associations.entry(association).or_default(), now)
     }
 
-    fn hold(self: &Arc<Self>, association: AssociationId, path: &TreePath) -> PathHold {
+    /// Makes a path and everything below it busy.
+    #[must_use]
+    pub fn hold(self: &Arc<Self>, association: AssociationId, path: &TreePath) -> PathHold {
         let (key, root) = (self.key(path), self.key(&TreePath::root()));
         PathHold {
             senders: Arc::clone(self),

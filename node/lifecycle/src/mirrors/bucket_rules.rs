@@ -17,8 +17,14 @@ pub enum BucketRule {
     FetchBack,
     /// A page of a listing does not count for a key that the mirror has changed since its request.
     DistrustOldPages,
-    /// Removals wait if no known object remains.
+    /// Removals wait if the bucket lacks the identity object of the mirror.
     DistrustEmptyBucket,
+    /// A file waits until its sender has finished it.
+    AwaitSender,
+    /// A marker waits for the earlier files of its directory, in both directions.
+    MarkerLast,
+    /// An object that has arrived and is gone is not sent again.
+    TakenStaysTaken,
     /// Only the installation with the highest epoch changes objects, from a minute after its claim.
     Fence,
 }

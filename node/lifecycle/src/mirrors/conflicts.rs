@@ -85,6 +85,7 @@ impl Mirror {
             size: found.size,
             listing: self.progress.listing,
             etag: found.etag.clone(),
+            modified_s: None,
         };
         if known.is_none() && self.progress.conflicts == 0 {
             tracing::warn!(

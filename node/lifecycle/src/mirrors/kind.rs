@@ -167,7 +167,11 @@ fn bucket_faults(status: &MirrorStatus, bucket: &BucketStatus) -> Vec<Fault> {
             "restore the objects, or confirm the removal of the files",
         ));
     }
-    for (stage, error) in [("refresh", &bucket.refresh_error), ("read", &bucket.read_error)] {
+    for (stage, error) in [
+        ("refresh", &bucket.refresh_error),
+        ("read", &bucket.read_error),
+        ("write", &bucket.write_error),
+    ] {
         let cause = error.as_ref().map(|error| format!("cannot {stage}: {error}"));
         faults.extend(cause.map(|cause| fault(JobState::Failing, Some(stage), cause, RETRIES)));
     }

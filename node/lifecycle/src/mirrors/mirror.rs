@@ -40,6 +40,8 @@ const WRITE_INTERVAL: Duration = Duration::from_millis(20);
 const STATUS_INTERVAL: Duration = Duration::from_millis(100);
 /// Missing files that wait for their turns. Beyond, the mirror reads no further changes.
 const QUEUED_MAX_COUNT: usize = 256;
+/// The same limit for files that wait for their senders, or for earlier files.
+pub(super) const DEFERRED_MAX_COUNT: usize = 2000;
 
 /// Notes the result of concurrent work in the state of the mirror.
 pub(super) type Finished = Box<dyn FnOnce(&mut Mirror, &mut ModeState) -> Result<(), Error>>;
@@ -122,6 +124,7 @@ impl Mirror {
         };
         if !has_same_address {
             progress.relocated_start = context.work.started;
+            progress.bucket.note_new_address();
         }
         if context.registrar.registry().was_superseded(association) {
             // The other installation may have changed objects, as it may before a start.
@@ -144,7 +147,7 @@ impl Mirror {
         if files.is_bucket || progress.bucket.is_active {
             // A run that was dropped may still have a commit in the queue.
             context.events.wait_for_writes(association).await?;
-            progress.bucket.is_active = true;
+            progress.bucket.begin(progress.objects);
             progress.apply(Input::List);
         }
         // The settings may have changed, and a recovery may have added files meanwhile.
@@ -156,7 +159,7 @@ impl Mirror {
         let now = clock::monotonic();
         let mut mirror = Self {
             last_event_at_start: context.events.last(association)?,
-            missing: load_missing(&context, key)?,
+            missing: load_missing(&context, key, progress.bucket.records_requests)?,
             touched: TouchedPaths::default(),
             gate: RoundGate::default(),
             late_contacts: 0,
@@ -199,7 +202,9 @@ impl Mirror {
 
     /// Returns true if there is room for further missing files.
     pub(super) fn has_room(&self) -> bool {
-        self.missing.queued_count() < QUEUED_MAX_COUNT && !self.rows.is_full()
+        self.missing.queued_count() < QUEUED_MAX_COUNT
+            && self.missing.deferred_count() < DEFERRED_MAX_COUNT
+            && !self.rows.is_full()
     }
 
     /// Runs work beside other work, and then passes its result to `finish`.
@@ -366,7 +371,9 @@ fn target_settings(registry: &Registry, association: AssociationId, target: Uuid
 }
 
 /// Loads the missing files. Before a crash, their objects may have been written or not.
-fn load_missing(context: &LifecycleContext, key: JobKey) -> Result<MissingFiles, Error> {
+///
+/// With `has_records`, a bucket mirror knows which of them it has sent.
+fn load_missing(context: &LifecycleContext, key: JobKey, has_records: bool) -> Result<MissingFiles, Error> {
     let mut files = read_missing(context.client.view().as_ref(), key, None, usize::MAX)?;
     // A moved file needs its old object, which otherwise could be deleted first.
     files.sort_by_key(|(_, file)| file.from.is_none());
@@ -377,7 +384,7 @@ fn load_missing(context: &LifecycleContext, key: JobKey) -> Result<MissingFiles,
     let sources: Vec<_> = sources.collect();
     for (path, mut file) in files {
         // A file that a listing has found gets no request before the mirror has looked at its object.
-        file.may_be_sent |= file.doubt < Doubt::Version && !file.is_outside;
+        file.may_be_sent |= file.doubt < Doubt::Version && !file.is_outside && !has_records;
         file.doubt = file.doubt.max(Doubt::Existence);
         missing.add(&path, file);
     }

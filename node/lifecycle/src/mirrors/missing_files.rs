@@ -2,7 +2,7 @@
 //!
 //! An object is used by one request at a time: a moved file is copied from its old object before that is deleted.
 
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -52,6 +52,16 @@ pub(super) struct MissingFile {
     pub may_remove: bool,
     /// True if the only object with the content of the file is gone.
     pub is_lost: bool,
+    /// Sequence of the first event that the target lacks; 0 if a comparison has found the file.
+    pub first_event: u64,
+    /// Sequence of the last one. Markers wait for earlier files.
+    pub last_event: u64,
+    /// True if the target has refused the last change of the object.
+    #[serde(skip)]
+    pub is_refused: bool,
+    /// Modification time with which a listing has shown the object, in Unix seconds; 0 if none has.
+    #[serde(skip)]
+    pub listed_s: i64,
 }
 
 impl MissingFile {
@@ -86,6 +96,10 @@ pub(super) struct MissingFiles {
     busy: HashMap<Arc<str>, Vec<Arc<str>>>,
     /// Paths from which files were moved, with the number of those files.
     sources: HashMap<String, usize>,
+    /// Files that wait for a later turn without having failed.
+    deferred: HashSet<Arc<str>>,
+    /// Files with the markers that wait for them.
+    followers: HashMap<Arc<str>, BTreeSet<Arc<str>>>,
 }
 
 impl MissingFiles {
@@ -107,6 +121,72 @@ impl MissingFiles {
     /// Returns all files.
     pub(super) fn iter(&self) -> impl Iterator<Item = &MissingFile> {
         self.files.values().map(|entry| &entry.file)
+    }
+
+    /// Returns all files with their paths, in any order.
+    pub(super) fn with_paths(&self) -> impl Iterator<Item = (&Arc<str>, &MissingFile)> {
+        self.files.iter().map(|(path, entry)| (path, &entry.file))
+    }
+
+    /// Returns the number of files that wait for a later turn without having failed.
+    pub(super) fn deferred_count(&self) -> usize {
+        self.deferred.len()
+    }
+
+    /// Returns true for such a file.
+    pub(super) fn is_deferred(&self, path: &str) -> bool {
+        self.deferred.contains(path)
+    }
+
+    /// Gives a file that [`MissingFiles::next`] has returned a later turn, which counts as no failure.
+    pub(super) fn defer(&mut self, path: &Arc<str>, until: Instant) {
+        if let Some(entry) = self.files.get_mut(path) {
+            entry.retry_at = Some(until);
+            self.retries.insert((until, Arc::clone(path)));
+            self.deferred.insert(Arc::clone(path));
+        }
+    }
+
+    /// Gives all deferred files their turns.
+    pub(super) fn end_deferrals(&mut self) {
+        let mut deferred = Vec::from_iter(self.deferred.drain());
+        deferred.sort_unstable();
+        deferred.iter().for_each(|path| self.release(path, false));
+    }
+
+    /// Gives a marker its turn as soon as an earlier file has arrived.
+    pub(super) fn wake_after(&mut self, earlier: &Arc<str>, marker: &Arc<str>) {
+        let followers = self.followers.entry(Arc::clone(earlier)).or_default();
+        followers.insert(Arc::clone(marker));
+    }
+
+    fn wake_followers(&mut self, path: &str) {
+        for marker in self.followers.remove(path).into_iter().flatten() {
+            self.release(&marker, false);
+        }
+    }
+
+    /// Notes that the target has a file as it was at an event. Only its later changes wait from now on.
+    pub(super) fn note_arrived(&mut self, path: &str, event: u64, now_ms: i64) {
+        if let Some(entry) = self.files.get_mut(path) {
+            entry.file.first_event = event.saturating_add(1);
+            entry.file.since = now_ms;
+            self.wake_followers(path);
+        }
+    }
+
+    /// Notes if the target has refused the last change of a file's object.
+    pub(super) fn note_refused(&mut self, path: &str, is_refused: bool) {
+        if let Some(entry) = self.files.get_mut(path) {
+            entry.file.is_refused = is_refused;
+        }
+    }
+
+    /// Notes the modification time with which a listing has shown the object of a file.
+    pub(super) fn note_listed(&mut self, path: &str, listed_s: i64) {
+        if let Some(entry) = self.files.get_mut(path) {
+            entry.file.listed_s = listed_s;
+        }
     }
 
     /// Notes if the content of a file is lost.
@@ -157,6 +237,11 @@ impl MissingFiles {
             doubt,
             may_be_sent: entry.file.may_be_sent || change.may_be_sent,
             is_outside: entry.file.is_outside && change.is_outside,
+            first_event: if entry.file.is_outside {
+                change.first_event
+            } else {
+                entry.file.first_event.min(change.first_event)
+            },
             ..change
         };
         entry.is_changed = true;
@@ -228,6 +313,7 @@ impl MissingFiles {
     /// Removes and returns the next file whose object is not in use.
     pub(super) fn next(&mut self) -> Option<(Arc<str>, MissingFile)> {
         while let Some(path) = self.queue.pop_front() {
+            self.deferred.remove(&path);
             if let Some(waiting) = self.busy.get_mut(&path) {
                 waiting.push(path);
                 continue;
@@ -289,6 +375,8 @@ impl MissingFiles {
     /// Removes a file, even if it has changed.
     pub(super) fn forget(&mut self, path: &Arc<str>) {
         self.take_source(path);
+        self.deferred.remove(path);
+        self.wake_followers(path);
         if let Some(Entry {
             retry_at: Some(time), ..
         }) = self.files.remove(path)
@@ -307,6 +395,10 @@ impl MissingFiles {
         doubt: Doubt,
         retry_at: Instant,
     ) -> Option<&MissingFile> {
+        if self.files.get(path)?.file.attempts == 0 {
+            // They count as failed from now on.
+            self.wake_followers(path);
+        }
         let entry = self.files.get_mut(path)?;
         entry.file.attempts = entry.file.attempts.saturating_add(1);
         entry.file.reason = reason;
@@ -343,20 +435,22 @@ impl MissingFiles {
         }
     }
 
-    /// Gives all files their turns whose time has come. Returns the time of the next one.
-    pub(super) fn make_due(&mut self, now: Instant) -> Option<Instant> {
-        while let Some((time, path)) = self.retries.pop_first() {
-            if time > now {
-                self.retries.insert((time, path));
-                return Some(time);
-            }
+    /// Returns the time at which the next waiting file gets its turn.
+    pub(super) fn next_due(&self) -> Option<Instant> {
+        self.retries.first().map(|(time, _)| *time)
+    }
+
+    /// Gives all files their turns whose time has come.
+    pub(super) fn make_due(&mut self, now: Instant) {
+        while self.next_due().is_some_and(|time| time <= now)
+            && let Some((_, path)) = self.retries.pop_first()
+        {
             if let Some(entry) = self.files.get_mut(&path) {
                 entry.retry_at = None;
                 entry.is_queued = true;
                 self.queue.push_back(path);
             }
         }
-        None
     }
 }
 
@@ -428,6 +522,22 @@ mod tests {
     }
 
     #[test]
+    fn a_deferred_marker_gets_its_turn_when_the_earlier_file_has_arrived() {
+        let mut files = MissingFiles::default();
+        files.add("pay", change(1));
+        files.add("pay.done", change(2));
+        let [file, marker] = [(); 2].map(|()| next(&mut files).unwrap());
+        files.wake_after(&file, &marker);
+        files.defer(&marker, clock::monotonic() + Duration::from_secs(10));
+        assert_eq!(
+            (next(&mut files), files.get(&marker).unwrap().attempts),
+            (None, 0)
+        );
+        assert!(files.remove(&file));
+        assert_eq!(next(&mut files), Some(marker));
+    }
+
+    #[test]
     fn a_failed_file_is_retried_later_or_after_a_change() {
         let (mut files, now) = (MissingFiles::default(), clock::monotonic());
         let later = now + Duration::from_secs(60);
@@ -441,12 +551,14 @@ mod tests {
                 .unwrap();
             assert_eq!((failed.attempts, failed.doubt), (1, Doubt::Existence));
         }
-        assert_eq!(files.make_due(now), Some(later));
+        files.make_due(now);
+        assert_eq!(files.next_due(), Some(later));
         assert_eq!(next(&mut files), None);
         assert_eq!(files.add("b", change(2)).attempts, 0);
         assert_eq!(files.get("b").unwrap().doubt, Doubt::Existence);
         assert_eq!(next(&mut files).as_deref(), Some("b"));
-        assert_eq!(files.make_due(later), None);
+        files.make_due(later);
+        assert_eq!(files.next_due(), None);
         assert_eq!(next(&mut files).as_deref(), Some("a"));
         assert_eq!(files.oldest(), Some(1));
     }

@@ -108,6 +108,8 @@ impl Mirror {
                 doubt,
                 may_be_sent,
                 bytes,
+                first_event: event.sequence,
+                last_event: event.sequence,
                 ..MissingFile::default()
             };
             self.add_missing(&path, change)?;
@@ -217,6 +219,7 @@ impl Mirror {
                 (false, true) => Doubt::Content,
                 (false, false) => Doubt::Nothing,
             },
+            last_event: self.progress.cursor,
             ..MissingFile::default()
         };
         self.add_missing(path, change)

@@ -8,13 +8,15 @@
 //! | letter | then | value |
 //! |---|---|---|
 //! | `c` | path | that object is in a conflict: the [`ConflictKind`] (1), then 1 if it shows that `DATA` is a backup |
-//! | `d` | path | a directory was created for this marker in a bucket; no value |
+//! | `d` | path | a bucket may list this directory, which the mirror does not create again; no value |
 //! | `f` | path | an object at the target, see [`ObjectRow`] |
 //! | `h` | key | a held object of a bucket mirror may exist; no value, or the time until which it may appear, as JSON |
 //! | `m` | path | a file whose object is missing or outdated: the [`MissingFile`] as JSON |
 //! | `o` | path | an earlier version of a lost file, which becomes a conflict: an [`ObjectRow`] |
 //! | `p` | | the [`Progress`] as JSON |
 //! | `q` | | the [queue](crate::cache::CacheQueue) of a bucket mirror |
+//! | `r` | path | requests of a bucket mirror that have no answer, as JSON |
+//! | `s` | version (16 hexadecimal digits), path | a version that was replaced before it was sent, as JSON |
 //! | `u` | path | time until which an unanswered request of a bucket mirror may arrive, as JSON |
 //!
 //! Paths begin at the mirrored directory and have the byte 0 instead of `/`. So a directory comes directly before its
@@ -42,9 +44,13 @@ pub(super) const OBJECT: u8 = b'f';
 const MISSING: u8 = b'm';
 pub(super) const OUTDATED: u8 = b'o';
 const PROGRESS: u8 = b'p';
-pub(super) const MARKER: u8 = b'd';
+pub(super) const DIRECTORY: u8 = b'd';
 pub(super) const HELD: u8 = b'h';
+pub(super) const REQUESTS: u8 = b'r';
+pub(super) const SUPERSEDED: u8 = b's';
 pub(super) const UNANSWERED: u8 = b'u';
+/// Byte between the entity tag of an object and its modification time.
+const TIME_FOLLOWS: u8 = 0xff;
 /// Bytes of a key before its letter.
 pub(super) const PREFIX_BYTES: usize = 2 + 16 + 16;
 
@@ -85,6 +91,7 @@ pub fn outdated_row(files: &MirroredFiles, path: &str, object: &ObjectInfo) -> O
         size: object.size,
         listing: 0,
         etag: object.etag.clone(),
+        modified_s: None,
     };
     Some((row_key(key, OUTDATED, files.below(path)?), object.encode()))
 }
@@ -116,6 +123,8 @@ pub(super) struct ObjectRow {
     pub listing: u32,
     /// Entity tag by which the target identifies the content; empty until it is known.
     pub etag: String,
+    /// Modification time in Unix seconds, once a bucket has shown it. Needs the cluster version 0.6.
+    pub modified_s: Option<i64>,
 }
 
 impl ObjectRow {
@@ -125,22 +134,40 @@ impl ObjectRow {
         self.size == listed.size && (self.etag.is_empty() || etag.is_empty() || self.etag == etag)
     }
 
+    /// Returns true if an object with the same entity tag has this later modification time.
+    pub(super) fn is_older_than(&self, object: &ObjectMeta) -> bool {
+        self.modified_s
+            .is_some_and(|known_s| known_s < object.last_modified.timestamp())
+    }
+
     /// Encodes the row: version (8, little endian), size (8), number of the listing (4), entity tag.
+    ///
+    /// The byte 255, which UTF-8 never has, and the modification time (8) may follow.
     pub(super) fn encode(&self) -> Vec<u8> {
         let (version, size, listing) = (self.version.to_le_bytes(), self.size.to_le_bytes(), self.listing);
-        [&version[..], &size, &listing.to_le_bytes(), self.etag.as_bytes()].concat()
+        let mut row = [&version[..], &size, &listing.to_le_bytes(), self.etag.as_bytes()].concat();
+        if let Some(modified_s) = self.modified_s {
+            row.push(TIME_FOLLOWS);
+            row.extend(modified_s.to_le_bytes());
+        }
+        row
     }
 
     /// Decodes such a row; `None` if it is invalid.
     pub(super) fn decode(value: &[u8]) -> Option<Self> {
         let (version, rest) = value.split_first_chunk()?;
         let (size, rest) = rest.split_first_chunk()?;
-        let (listing, etag) = rest.split_first_chunk()?;
+        let (listing, rest) = rest.split_first_chunk()?;
+        let (etag, modified_s) = match rest.split_last_chunk() {
+            Some(([etag @ .., TIME_FOLLOWS], time)) => (etag, Some(i64::from_le_bytes(*time))),
+            _ => (rest, None),
+        };
         Some(Self {
             version: u64::from_le_bytes(*version),
             size: u64::from_le_bytes(*size),
             listing: u32::from_le_bytes(*listing),
             etag: std::str::from_utf8(etag).ok()?.to_owned(),
+            modified_s,
         })
     }
 }
@@ -372,6 +399,7 @@ mod tests {
             size: 5,
             listing: 2,
             etag: "\"abc\"".to_owned(),
+            modified_s: None,
         }
     }
 
@@ -470,8 +498,8 @@ mod tests {
 
     proptest! {
         #[test]
-        fn objects_read_back(version: u64, size: u64, listing: u32, etag in "[ -~]{0,40}") {
-            let object = ObjectRow { version, size, listing, etag };
+        fn objects_read_back(version: u64, size: u64, listing: u32, etag in "[ -~]{0,40}", modified_s: Option<i64>) {
+            let object = ObjectRow { version, size, listing, etag, modified_s };
             prop_assert_eq!(ObjectRow::decode(&object.encode()), Some(object));
         }
 

@@ -10,8 +10,9 @@ use filegrid_tree::{RemoteContent, TreePath, View};
 use super::bucket::held_prefix;
 use super::progress::Progress;
 use super::rows::{
-    ConflictKind, HELD, MARKER, OBJECT, OUTDATED, ObjectRow, UNANSWERED, conflict_row, damaged_object,
-    object_row, progress_row, read_conflicts, read_object, read_paths, read_progress, row_key,
+    ConflictKind, DIRECTORY, HELD, OBJECT, OUTDATED, ObjectRow, REQUESTS, SUPERSEDED, UNANSWERED,
+    conflict_row, damaged_object, object_row, progress_row, read_conflicts, read_object, read_paths,
+    read_progress, row_key,
 };
 use super::settings::MirroredFiles;
 use crate::object_key::object_key;
@@ -151,11 +152,11 @@ impl SavedMirror {
         is_lost: impl Fn(&str) -> bool,
         batch: &mut KvBatch,
     ) -> Result<(), Error> {
-        for letter in [MARKER, HELD, UNANSWERED, OUTDATED] {
+        for letter in [DIRECTORY, HELD, REQUESTS, SUPERSEDED, UNANSWERED, OUTDATED] {
             for (path, value) in read_paths(view, (self.key, letter), None, usize::MAX, |value| {
                 Ok(value.to_vec())
             })? {
-                if letter != UNANSWERED || !is_lost(&self.files.full_path(&path)) {
+                if !matches!(letter, REQUESTS | UNANSWERED) || !is_lost(&self.files.full_path(&path)) {
                     batch.put(row_key(self.key, letter, &path), value);
                 }
             }
@@ -168,6 +169,7 @@ impl SavedMirror {
             }
         }
         self.progress.cursor = cursor;
+        self.progress.bucket.distrusts_times = true;
         batch.put(progress_row(self.key), encode(&self.progress)?);
         Ok(())
     }

@@ -103,12 +103,17 @@ impl Mirror {
     ) -> Result<bool, Error> {
         let view = self.context.client.view();
         let row = self.mirrored_row(view.as_ref(), &self.files.full_path(path))?;
-        let key = match object_key(&self.files.prefix, path) {
+        let key = object_key(&self.files.prefix, path).map_err(|error| error.to_string());
+        let key = key.and_then(|key| target.check_key(&key).map(|()| key).map_err(|error| error.text));
+        let key = match key {
             Ok(key) => key,
-            // Without a file there is nothing to store, and there cannot be an object.
-            Err(_) if row.is_none() => return self.finish_file(path).map(|()| true),
-            Err(error) => {
-                self.fail_file(path, error.to_string(), Doubt::Nothing, retry_pause(1, true))?;
+            // Without a file there is nothing to store, and an object of this key may be that of another file.
+            Err(_) if row.is_none() => {
+                self.remove_object(path)?;
+                return self.finish_file(path).map(|()| true);
+            }
+            Err(reason) => {
+                self.fail_file(path, reason, Doubt::Nothing, retry_pause(1, true))?;
                 return Ok(true);
             }
         };
@@ -196,6 +201,7 @@ impl Mirror {
             size: row.size,
             listing: self.progress.listing,
             etag: plain_etag(etag).to_owned(),
+            modified_s: None,
         }
     }
 
@@ -253,6 +259,9 @@ impl Mirror {
         let from = self.missing.get(path).and_then(|file| file.from.clone());
         if self.missing.remove(path) {
             self.rows.remove(missing_row(self.key, path))?;
+            if self.is_bucket() {
+                self.forget_requests(path)?;
+            }
             if let Some(from) = from {
                 let has_object = self.object(path)?.is_some() && self.conflict(path)?.is_none();
                 self.missing.release(&from, has_object);

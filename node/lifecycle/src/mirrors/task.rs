@@ -146,12 +146,13 @@ impl MirrorTask {
                 mirror.missing.retry_all();
             }
         }
-        wake = wake.min(mirror.missing.make_due(now).unwrap_or(wake));
+        mirror.missing.make_due(now);
         let mut has_more = false;
         // Under old settings nothing is done: the mirror is about to start again.
         let may_run = mirror.job.has_settings(&mirror.started);
         if let ModeState::Bucket(state) = mode {
             has_more = state.measure(mirror, now)?;
+            state.report_superseded(mirror, now)?;
             wake = wake.min(state.next_measurement);
         }
         if follow_search(mirror, mode)? {
@@ -175,6 +176,8 @@ impl MirrorTask {
         } else if let Some(end) = mirror.pace.paused_until().filter(|end| *end > now) {
             wake = wake.min(end);
         }
+
+        wake = wake.min(mirror.missing.next_due().unwrap_or(wake));
         mirror.begin_write(now, false)?;
         if !mirror.rows.is_writing() && !mirror.rows.is_written() {
             wake = wake.min(mirror.next_write);

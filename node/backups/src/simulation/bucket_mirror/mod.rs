@@ -9,7 +9,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use filegrid_journal::sim::{play_all, seeds};
 use filegrid_lifecycle::mirrors::bucket_rules::{BROKEN, BucketRule};
 
+pub(super) use self::oracle::{address_of, status_of};
 use self::scenario::Scenario;
+pub(super) use self::scenario::attach;
 use super::trace::Trace;
 use super::traced;
 

@@ -30,11 +30,11 @@ pub(super) const DIRECTORY: &str = "/m";
 pub(super) const MIRROR: Uuid = Uuid::from_u128(2);
 
 /// Returns the address of a key, or of the object of a path.
-pub(super) fn address_of(path: &str) -> String {
+pub(crate) fn address_of(path: &str) -> String {
     join(&[HOST, path])
 }
 
-pub(super) fn status_of(node: &Node) -> MirrorStatus {
+pub(crate) fn status_of(node: &Node) -> MirrorStatus {
     node.lifecycle.mirrors.status(ASSOCIATION, MIRROR).unwrap()
 }
 
@@ -293,6 +293,7 @@ impl Oracle {
         let is_needed = |key: &str| {
             let mut held = self.bin.values().filter_map(FileRow::remote);
             self.tree.contains_key(&format!("/{key}"))
+                || key.starts_with(".filegrid/mirrors/")
                 || (key.starts_with('.') && held.any(|held| held.key == key))
         };
         objects

@@ -65,6 +65,32 @@ pub(super) struct Scenario {
     leaves_at: Option<u32>,
 }
 
+/// Stores the directory in a bucket, and returns the settings of that mirror.
+pub(crate) async fn attach(node: &Node, refresh_s: Option<u32>) -> Value {
+    let raise = RegistryCommand::RaiseVersion { level: Level::OWN };
+    node.lifecycle.context.registrar.submit(raise).await.unwrap();
+    let mut target = resource(ResourceKind::Target, &target_settings(HOST, ""));
+    target.id = Uuid::from_u128(1);
+    let (secrets, credentials) = (
+        node.lifecycle.context.registrar.secrets(),
+        credentials().to_string(),
+    );
+    target.sealed = secrets
+        .seal(&resource_context(target.id), credentials.as_bytes())
+        .unwrap();
+    let settings = json!({
+        "path": DIRECTORY, "prefix": DIRECTORY, "target": target.id, "mode": "bucket", "refreshSeconds": refresh_s,
+    });
+    let mirror = Resource {
+        id: MIRROR,
+        ..resource(ResourceKind::Mirror, &settings)
+    };
+    for resource in [target, with_settings(&mirror, &settings)] {
+        submit(node, None, Some(resource)).await.unwrap();
+    }
+    settings
+}
+
 impl Scenario {
     pub(super) fn new(seed: u64, trace: Trace) -> Self {
         let mut random = Random::new(seed);
@@ -152,27 +178,7 @@ impl Scenario {
             self.write_outside();
         }
         self.upload(node).await;
-        let raise = RegistryCommand::RaiseVersion { level: Level::OWN };
-        node.lifecycle.context.registrar.submit(raise).await.unwrap();
-        let mut target = resource(ResourceKind::Target, &target_settings(HOST, ""));
-        target.id = Uuid::from_u128(1);
-        let (secrets, credentials) = (
-            node.lifecycle.context.registrar.secrets(),
-            credentials().to_string(),
-        );
-        target.sealed = secrets
-            .seal(&resource_context(target.id), credentials.as_bytes())
-            .unwrap();
-        self.settings = json!({
-            "path": DIRECTORY, "prefix": DIRECTORY, "target": target.id, "mode": "bucket", "refreshSeconds": refresh_s,
-        });
-        let mirror = Resource {
-            id: MIRROR,
-            ..resource(ResourceKind::Mirror, &self.settings)
-        };
-        for resource in [target, with_settings(&mirror, &self.settings)] {
-            submit(node, None, Some(resource)).await.unwrap();
-        }
+        self.settings = attach(node, refresh_s).await;
         self.change_faults();
     }
 

@@ -9,7 +9,7 @@ use filegrid_tree::{AdoptedFile, BinPolicy, Command, TreePath};
 use object_store::ObjectMeta;
 
 use super::requests::Bucket;
-use crate::mirrors::rows::{MARKER, ObjectRow, object_row, row_key};
+use crate::mirrors::rows::{DIRECTORY, ObjectRow, object_row, row_key};
 use crate::object_info::plain_etag;
 use crate::object_key::object_key;
 use crate::upload::TransferError;
@@ -21,7 +21,7 @@ const OBJECT_MAX_BYTES: u64 = 64 << 40;
 /// Longest entity tag. Those of the known stores have some 40 bytes.
 const ETAG_MAX_BYTES: usize = 256;
 
-/// Objects and markers of a listing that have no entries in the tree yet.
+/// Objects and directories of a listing that have no entries in the tree yet.
 #[derive(Default)]
 pub(super) struct Adoption {
     pub files: Vec<AdoptedFile>,
@@ -110,15 +110,17 @@ impl Bucket {
                 size: file.size,
                 listing,
                 etag: file.remote.etag.clone().unwrap_or_default(),
+                modified_s: self.stores_times().then(|| file.mtime.div_euclid(1000)),
             };
             job.file_rows
                 .push((object_row(self.job.key, self.below(&file.path)), object.encode()));
         }
-        job.rows.extend(
-            directories
-                .iter()
-                .map(|path| (row_key(self.job.key, MARKER, self.below(path)), Some(Vec::new()))),
-        );
+        job.rows.extend(directories.iter().map(|path| {
+            (
+                row_key(self.job.key, DIRECTORY, self.below(path)),
+                Some(Vec::new()),
+            )
+        }));
         // A quota must not push the replaced content out of the bin.
         let is_new = files.iter().all(|file| file.replaces.is_none());
         let max_files = self

@@ -51,6 +51,9 @@ pub struct BucketStatus {
     /// Reason why the mirror cannot look at an object, for example after a failed download.
     #[serde(skip)]
     pub read_error: Option<String>,
+    /// Reason why the store refuses a change, which a successful read does not clear.
+    #[serde(skip)]
+    pub write_error: Option<String>,
 }
 
 impl BucketStatus {
@@ -178,7 +181,17 @@ impl BucketState {
             .iter()
             .find(|file| file.is_outside && file.attempts > 0 && !file.is_lost);
         status.read_error = unread.map(|file| file.reason.clone());
+        let refused = mirror.missing.iter().filter(|file| file.is_refused);
+        status.write_error = self
+            .refusal
+            .as_ref()
+            .or(refused.map(|file| &file.reason).min())
+            .cloned();
         mirror.oldest = mirror.missing.oldest().or(backlog.since());
+        let is_space_short = mirror.context.cache.space.wanted_by_uploads().is_some();
+        if !std::mem::replace(&mut self.is_space_short, is_space_short) && is_space_short {
+            mirror.missing.end_deferrals();
+        }
         let eviction = &mut self.eviction;
         eviction.local_bytes = if mirror.files.is_bucket {
             usage.local_bytes()

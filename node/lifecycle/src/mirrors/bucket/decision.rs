@@ -11,6 +11,8 @@ pub(super) struct Sides<'a> {
     pub agreed: Option<(u64, &'a str)>,
     /// Entity tag of the object.
     pub object: Option<&'a str>,
+    /// True if a program has written the agreed object again, with equal bytes.
+    pub is_rewritten: bool,
     /// True if an unanswered request of the mirror explains the object, or that there is none.
     pub is_own_work: bool,
     /// True if a missing object is damage, and no delete.
@@ -39,10 +41,10 @@ pub(super) enum Decision {
 impl Sides<'_> {
     pub(super) fn decide(&self) -> Decision {
         let is_same_file = self.file == self.agreed.map(|(version, _)| version);
-        let is_same_object = self.object == self.agreed.map(|(_, etag)| etag);
+        let is_same_object = self.object == self.agreed.map(|(_, etag)| etag) && !self.is_rewritten;
         match (self.file, self.evicted, self.object) {
             (None, _, None) => Decision::Agree,
-            (_, Some(needed), Some(found)) if needed == found => Decision::Agree,
+            (_, Some(needed), Some(found)) if needed == found && !self.is_rewritten => Decision::Agree,
             (_, Some(_), Some(_)) => Decision::Follow,
             (_, Some(_), None) if self.repairs => Decision::Lost,
             (_, Some(_), None) => Decision::Remove,

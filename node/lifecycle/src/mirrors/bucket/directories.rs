@@ -1,5 +1,7 @@
 //! Refuses moves of a bucket mirror's directory, and all changes in it if the bucket is read-only.
 //!
+//! It also claims the versions that are replaced before they are sent.
+//!
 //! The committers ask before each change, so the rules hold for all protocols and jobs.
 
 use std::collections::BTreeMap;
@@ -7,13 +9,20 @@ use std::sync::{Arc, Weak};
 
 use filegrid_auth::RegistryCache;
 use filegrid_common::registry::ResourceKind;
+use filegrid_files::Senders;
+use filegrid_flows::Rewrites;
 use filegrid_jobs::{JobKey, Supervisor};
-use filegrid_store::{BucketGuard, BucketRefusal, ChangeSource, StoreError};
-use filegrid_tree::{Actor, AssociationId, Bin, Command, TreePath, lookup};
-use parking_lot::RwLock;
+use filegrid_store::{BucketGuard, BucketRefusal, ChangeSource, Claimant, StoreError};
+use filegrid_tree::{
+    Actor, AssociationId, Bin, Claim, Command, Leaving, LeavingFile, TreePath, View, lookup,
+};
+use parking_lot::{Mutex, RwLock};
 
 use super::BucketProgress;
+use super::readiness::is_finished;
+use super::superseded::Superseded;
 use crate::mirrors::kind::MirrorKind;
+use crate::mirrors::rows::read_object;
 use crate::mirrors::settings::MirroredFiles;
 use crate::mirrors::with_progress;
 use crate::target_work::Work;
@@ -21,14 +30,13 @@ use crate::target_work::Work;
 /// Directory of a mirror in any mode, since a former bucket mirror may still fetch its files back.
 struct Directory {
     key: JobKey,
-    path: TreePath,
-    is_bucket: bool,
+    files: MirroredFiles,
     is_enabled: bool,
 }
 
 impl Directory {
     fn serves_bucket(&self) -> bool {
-        self.is_bucket && self.is_enabled
+        self.files.is_bucket && self.is_enabled
     }
 }
 
@@ -45,6 +53,8 @@ pub(in crate::mirrors) struct DirectoryGuard {
     supervisor: Weak<Supervisor<MirrorKind>>,
     registry: Arc<RegistryCache>,
     known: RwLock<KnownDirectories>,
+    senders: Arc<Senders>,
+    rewrites: Mutex<Rewrites>,
 }
 
 impl DirectoryGuard {
@@ -53,6 +63,8 @@ impl DirectoryGuard {
             supervisor: Arc::downgrade(supervisor),
             registry: Arc::clone(supervisor.kind.context.registrar.registry()),
             known: RwLock::default(),
+            senders: Arc::clone(&supervisor.kind.context.senders),
+            rewrites: Mutex::default(),
         }
     }
 
@@ -72,8 +84,7 @@ impl DirectoryGuard {
             let files = MirroredFiles::new(mirror).ok()?;
             Some(Directory {
                 key: JobKey::of(mirror),
-                path: files.directory,
-                is_bucket: files.is_bucket,
+                files,
                 is_enabled: mirror.enabled,
             })
         });
@@ -116,8 +127,8 @@ impl DirectoryGuard {
             self.supervisor()
                 .map(|supervisor| supervisor.kind.context.client.view())
         };
-        let is_inside = |path: &TreePath| path.starts_with(&directory.path);
-        let overlaps = |path: &TreePath| is_inside(path) || directory.path.starts_with(path);
+        let is_inside = |path: &TreePath| path.starts_with(&directory.files.directory);
+        let overlaps = |path: &TreePath| is_inside(path) || directory.files.directory.starts_with(path);
         Ok(match command {
             Command::Publish { files, .. } => files.iter().any(|file| is_inside(&file.path)),
             // Clients create their directories before they read them, and expect the usual reply.
@@ -152,6 +163,7 @@ impl DirectoryGuard {
             | Command::PrepareDir { .. }
             | Command::KeepUnconfirmed { .. }
             | Command::PurgeBin { .. }
+            | Command::PurgeLocal { .. }
             | Command::EmptyBin
             | Command::Release { .. }
             | Command::SettlePlaceholder { .. }
@@ -179,6 +191,46 @@ impl DirectoryGuard {
 fn moves_away(command: &Command, directory: &TreePath) -> bool {
     matches!(command, Command::Move { moves, .. } if moves.iter().any(|(from, _)| directory.starts_with(from)))
         || matches!(command, Command::MoveOver { from, .. } if directory.starts_with(from))
+}
+
+impl Claimant for DirectoryGuard {
+    fn claim(
+        &self,
+        view: &dyn View,
+        association: AssociationId,
+        file: LeavingFile<'_>,
+        has_room: bool,
+    ) -> (Claim, Vec<(Vec<u8>, Option<Vec<u8>>)>) {
+        let LeavingFile { path, row, stamp, .. } = file;
+        let is_by_client = !matches!(stamp.origin.actor, Actor::Mirror(_));
+        if file.way != Leaving::Replaced || row.extents.is_empty() || !is_by_client {
+            return Default::default();
+        }
+        for Directory { key, files, .. } in self.directories(association).iter() {
+            let is_mirrored = files.is_bucket && files.shows_file(path.as_str(), false);
+            let Some(below) = files.below(path.as_str()).filter(|_| is_mirrored) else {
+                continue;
+            };
+            let object = read_object(view, *key, below).ok().flatten();
+            if object.is_some_and(|object| object.version == row.version)
+                || !is_finished(&self.senders, (association, path), row, stamp.now_ms)
+            {
+                break;
+            }
+            let keeps_all = stamp.bin.keeps_replaced;
+            let may_stay = has_room && self.registry.user_limits(association, None).bin.days > 0;
+            let superseded = Superseded {
+                size: row.size,
+                is_in_bin: may_stay || keeps_all,
+            };
+            let claim = Claim {
+                spare: (may_stay && !keeps_all).then(|| self.rewrites.lock().spare(association, &file)),
+                ..Claim::default()
+            };
+            return (claim, vec![superseded.row(*key, below, row.version)]);
+        }
+        Default::default()
+    }
 }
 
 impl BucketGuard for DirectoryGuard {
@@ -209,8 +261,9 @@ impl BucketGuard for DirectoryGuard {
             return Ok(());
         }
         for directory in self.directories(association).iter() {
-            if moves_away(command, &directory.path)
-                && (directory.is_bucket || self.test_progress(directory, |progress| progress.is_active)?)
+            if moves_away(command, &directory.files.directory)
+                && (directory.files.is_bucket
+                    || self.test_progress(directory, |progress| progress.is_active)?)
             {
                 return Err(BucketRefusal::Moved.into());
             }
@@ -228,13 +281,13 @@ impl BucketGuard for DirectoryGuard {
     fn check_upload(&self, association: AssociationId, path: &TreePath) -> Result<(), StoreError> {
         self.directories(association)
             .iter()
-            .filter(|directory| directory.serves_bucket() && path.starts_with(&directory.path))
+            .filter(|directory| directory.serves_bucket() && path.starts_with(&directory.files.directory))
             .try_for_each(|directory| self.check_writable(directory))
     }
 
     fn is_in_bucket(&self, association: AssociationId, path: &TreePath) -> bool {
         self.directories(association)
             .iter()
-            .any(|directory| directory.serves_bucket() && path.starts_with(&directory.path))
+            .any(|directory| directory.serves_bucket() && path.starts_with(&directory.files.directory))
     }
 }

@@ -192,6 +192,7 @@ impl Bucket {
         is_unanswered: bool,
     ) -> Result<bool, TransferError> {
         let key = object_key(&self.files.prefix, path).map_err(|_| TransferError::Changed)?;
+        self.target.check_key(&key)?;
         let Some(seen) = self.look(&key).await?.filter(|seen| {
             (seen.info.etag == etag || !BucketRule::SecondWitness.applies()) && seen.info.size == row.size
         }) else {

@@ -11,8 +11,13 @@
 //! |---|---|
 //! | `decision` | which side wins, without I/O |
 //! | `planning`, `step` | the step for one path: before and after its requests, and the requests |
+//! | `readiness`, `markers` | files that wait for their senders, and markers that wait for earlier files |
+//! | `journal` | requests that may still arrive |
+//! | `superseded` | versions that are replaced before they are sent |
 //! | `requests` | copies, held objects, and the commits that point files at objects |
 //! | `refresh`, `adoption` | listings, and the files for new objects |
+//! | `listed_markers` | markers from the bucket, which follow after the other objects |
+//! | `census`, `identity` | objects that are gone, and whether their files may follow |
 //! | `eviction` | removal of local content |
 //! | `upkeep` | end of held objects and old rows; return of all files after a change of the mode |
 //! | `backlog` | unsent bytes, and the status |
@@ -20,37 +25,46 @@
 
 mod adoption;
 mod backlog;
+mod census;
 mod decision;
 mod directories;
 mod eviction;
+mod identity;
+mod journal;
+mod listed_markers;
+mod markers;
 mod planning;
+mod readiness;
 mod refresh;
 mod requests;
 mod rules;
 mod step;
+mod superseded;
 mod upkeep;
 
+use std::collections::HashMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use filegrid_base::clock;
 use filegrid_base::error::Error;
-use filegrid_base::{clock, trusted_clock};
 use filegrid_common::calendar::DAY_MS;
 use filegrid_jobs::JobKey;
-use filegrid_jobs::rows::{decode, encode};
+use filegrid_jobs::rows::encode;
 use filegrid_store::StoreError;
 use filegrid_targets::{BucketAbilities, OpenTarget, TargetError};
 use serde::{Deserialize, Serialize};
 
 use self::backlog::Backlog;
 use self::eviction::Eviction;
+use self::identity::Identity;
 use self::refresh::RefreshState;
 use self::requests::Bucket;
 use self::upkeep::Upkeep;
 use super::mirror::Mirror;
 use super::missing_files::{Doubt, MissingFile};
-use super::rows::{UNANSWERED, progress_row, read_missing, row_key};
+use super::rows::progress_row;
 use super::safety_stop::SafetyStop;
 use super::task::ModeState;
 use crate::context::LifecycleContext;
@@ -66,6 +80,8 @@ pub use self::upkeep::find_dependents;
 const UNANSWERED_MS: i64 = DAY_MS;
 /// Interval at which credentials that could only read are tried again.
 const REFUSAL_RETRY: Duration = Duration::from_secs(600);
+/// Interval of the tests of a bucket that has begun to refuse changes, or is silent.
+const OUTAGE_RETRY: Duration = Duration::from_secs(30);
 
 /// Stored progress of a bucket mirror.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -83,10 +99,39 @@ pub(super) struct BucketProgress {
     pub removals: SafetyStop,
     /// True if the objects win the conflicts that are being decided.
     pub keeps_objects: bool,
-    /// Reason why the credentials cannot write.
+    /// Reason why the credentials cannot write, unless they have done so before.
     pub refusal: Option<String>,
     /// True if the store has ignored the condition of a request.
     pub ignores_conditions: bool,
+    /// True once a file has reached the bucket. A refusal is an outage from then on.
+    pub has_written: bool,
+    /// True if each request that changes a key is recorded first. Earlier versions drop this field.
+    pub records_requests: bool,
+    /// True after a restore or a new address, until a complete listing has recorded the objects' times.
+    pub distrusts_times: bool,
+    identity: Identity,
+    /// Number of the identity object, which rises when that object is missed.
+    ///
+    /// Files may then go to a wrong bucket. The right one lacks their objects, which must not count as taken.
+    identity_number: u32,
+}
+
+impl BucketProgress {
+    /// Notes the start of a mirror that knows so many objects.
+    pub(super) fn begin(&mut self, objects: u64) {
+        self.is_active = true;
+        if objects == 0 && self.identity == Identity::Unproven {
+            self.identity = Identity::Address;
+        }
+    }
+
+    /// Notes that the target has another address, where the objects may be copies, or missing.
+    pub(super) fn note_new_address(&mut self) {
+        self.distrusts_times = true;
+        if self.identity == Identity::Address {
+            self.identity = Identity::Unproven;
+        }
+    }
 }
 
 /// State of a bucket mirror in memory.
@@ -95,6 +140,16 @@ pub(super) struct BucketState {
     open: Option<Rc<Bucket>>,
     /// Time of the next test of those abilities; `None` during one, and if none is needed.
     next_probe: Option<Instant>,
+    /// Reason why the last such test has failed, although the mirror has written before.
+    refusal: Option<String>,
+    /// Time since which requests run without a sign of life; `None` during a test of that.
+    answered_at: Option<Instant>,
+    /// Versions of the files whose steps run.
+    sending: HashMap<Arc<str>, u64>,
+    /// True while uploads wait for space, so that files wait less for their senders.
+    is_space_short: bool,
+    /// Time of the next summary of replaced versions; `None` during one.
+    next_summary: Option<Instant>,
     refresh: RefreshState,
     eviction: Eviction,
     upkeep: Upkeep,
@@ -113,6 +168,11 @@ impl BucketState {
         Self {
             open: None,
             next_probe: Some(now),
+            refusal: None,
+            answered_at: Some(now),
+            sending: HashMap::new(),
+            is_space_short: false,
+            next_summary: Some(now),
             refresh: RefreshState::new(now),
             eviction: Eviction::new(context, key),
             upkeep: Upkeep::new(now),
@@ -123,9 +183,7 @@ impl BucketState {
             outdated_after: Some(String::new()),
         }
     }
-}
 
-impl BucketState {
     /// Does the next bounded part of the work. Returns true if more can follow at once.
     pub(super) fn advance(&mut self, mirror: &mut Mirror, now: Instant) -> Result<bool, Error> {
         if self.next_probe.take_if(|time| *time <= now).is_some() {
@@ -143,6 +201,7 @@ impl BucketState {
         let Some(bucket) = self.open.clone().filter(|_| !mirror.rows.is_full()) else {
             return Ok(false);
         };
+        self.test_silence(mirror, &bucket, now);
         if self.note_outdated(mirror)? {
             return Ok(true);
         }
@@ -154,6 +213,28 @@ impl BucketState {
         )
     }
 
+    /// Asks for a sign of life while steps run for long. A silent upload itself fails only after minutes.
+    fn test_silence(&mut self, mirror: &mut Mirror, bucket: &Rc<Bucket>, now: Instant) {
+        if self.sending.is_empty() {
+            self.answered_at = self.answered_at.map(|_| now);
+        } else if self
+            .answered_at
+            .take_if(|time| now - *time >= OUTAGE_RETRY)
+            .is_some()
+        {
+            let bucket = Rc::clone(bucket);
+            mirror.spawn_in_bucket(
+                async move { bucket.has_identity(0).await },
+                |state, mirror, answer| {
+                    state.answered_at = Some(clock::monotonic());
+                    answer
+                        .map(drop)
+                        .or_else(|error| mirror.note_background_failure(&error))
+                },
+            );
+        }
+    }
+
     fn note_abilities(
         &mut self,
         mirror: &mut Mirror,
@@ -161,14 +242,20 @@ impl BucketState {
     ) -> Result<(), Error> {
         let now = clock::monotonic();
         match probed {
-            Ok((target, abilities)) => {
+            Ok((target, mut abilities)) => {
                 mirror.note_success();
                 if self.open.is_none() {
                     self.open = Some(Rc::new(Bucket::new(mirror, target, abilities.guards_writes)));
                 }
-                self.next_probe = abilities.refusal.as_ref().map(|_| now + REFUSAL_RETRY);
+                let is_outage = mirror.progress.bucket.has_written || mirror.has_unsent_after_writable();
+                let retry = if is_outage { OUTAGE_RETRY } else { REFUSAL_RETRY };
+                self.next_probe = abilities.refusal.as_ref().map(|_| now + retry);
                 mirror.progress.bucket.ignores_conditions =
                     abilities.refusal.is_none() && !abilities.guards_all;
+                if abilities.refusal.is_none() {
+                    mirror.missing.retry_all();
+                }
+                self.refusal = abilities.refusal.take_if(|_| is_outage);
                 if mirror.progress.bucket.refusal != abilities.refusal {
                     mirror.progress.bucket.refusal = abilities.refusal;
                     // The directory must be read-only after a crash too, even if the bucket is down then.
@@ -176,7 +263,6 @@ impl BucketState {
                         .rows
                         .put(progress_row(mirror.key), encode(&mirror.progress)?);
                 }
-                mirror.missing.retry_all();
             }
             Err(error) => {
                 mirror.note_failure(&error);
@@ -205,29 +291,12 @@ impl Mirror {
         });
     }
 
-    /// Notes that the last run may have left requests for its missing files unanswered.
-    pub(super) fn note_interrupted(&mut self) -> Result<(), Error> {
-        if self.is_bucket() {
-            let files = read_missing(self.context.client.view().as_ref(), self.key, None, usize::MAX)?;
-            for (path, _) in files.iter().filter(|(_, file)| !file.is_outside) {
-                self.note_unanswered(path)?;
-            }
-        }
-        Ok(())
-    }
-
-    fn note_unanswered(&mut self, path: &str) -> Result<(), Error> {
-        let until_ms = trusted_clock::stamp_ms() + UNANSWERED_MS;
-        self.rows
-            .put(row_key(self.key, UNANSWERED, path), encode(&until_ms)?);
-        Ok(())
-    }
-
-    /// Returns true if a request for the key of a path may still arrive.
-    fn is_unanswered(&self, path: &str) -> Result<bool, Error> {
-        let row = self.rows.get(&row_key(self.key, UNANSWERED, path))?;
-        let until_ms = row.map(|row| decode::<i64>(&row)).transpose()?;
-        Ok(until_ms.is_some_and(|until_ms| trusted_clock::now().earliest_ms() < until_ms))
+    /// Returns true if the directory has accepted changes that the bucket still lacks.
+    fn has_unsent_after_writable(&self) -> bool {
+        let bucket = &self.progress.bucket;
+        bucket.refusal.is_none()
+            && bucket.refreshed_at.is_some()
+            && self.missing.iter().any(|file| !file.is_outside)
     }
 
     /// Lets a step look at the object of a path.

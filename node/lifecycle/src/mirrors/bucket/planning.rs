@@ -1,6 +1,7 @@
 //! Begins the step for a path of a bucket mirror, and notes its result.
 
 use std::cell::Cell;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,13 +11,15 @@ use filegrid_targets::ErrorCause;
 use filegrid_tree::{FileRow, RemoteContent, TreePath};
 
 use super::BucketState;
+use super::journal::StepJournal;
 use super::requests::Bucket;
 use super::step::{Settled, Step};
+use super::superseded::Superseded;
 use crate::mirrors::bucket_rules::BucketRule;
 use crate::mirrors::mirror::Mirror;
 use crate::mirrors::missing_files::{Doubt, MissingFile};
 use crate::mirrors::pace::retry_pause;
-use crate::mirrors::rows::{ConflictKind, ObjectRow, object_row};
+use crate::mirrors::rows::{ConflictKind, DIRECTORY, ObjectRow, REQUESTS, object_row, row_key};
 use crate::mirrors::settings::MirrorMode;
 use crate::mirrors::steps::{DeletePlan, DueFile};
 use crate::object_key::object_key;
@@ -24,6 +27,16 @@ use crate::upload::TransferError;
 
 /// Entity tag that no object has: tags are stored without their quotes.
 const NO_ETAG: &str = "\"";
+
+/// Returns the row of an object, without its time if that may come from another store.
+fn with_trusted_time(mirror: &Mirror, known: ObjectRow) -> ObjectRow {
+    ObjectRow {
+        modified_s: known
+            .modified_s
+            .filter(|_| !mirror.progress.bucket.distrusts_times),
+        ..known
+    }
+}
 
 impl BucketState {
     /// Begins the step of a file.
@@ -38,13 +51,7 @@ impl BucketState {
             key,
             ..
         } = due;
-        // A step may store the row of the object with a change, which an older value must not follow.
-        let Some(bucket) = self
-            .open
-            .clone()
-            .filter(|_| !self.upkeep.is_draining)
-            .filter(|_| mirror.rows.is_row_written(&object_row(mirror.key, path)))
-        else {
+        let Some(bucket) = self.bucket_for_step(mirror, path) else {
             return Ok(false);
         };
         let (known, full_path) = (mirror.object(path)?, mirror.files.full_path(path));
@@ -61,6 +68,11 @@ impl BucketState {
         if is_same && pending.doubt == Doubt::Nothing {
             return mirror.finish_agreed(path, row.as_ref()).map(|()| true);
         }
+        if let Some(row) = row.as_ref().filter(|_| !pending.is_outside && !is_same)
+            && self.hold_back(mirror, view, (path, pending), row)?
+        {
+            return Ok(true);
+        }
         let mut is_counted = false;
         if row.is_none() && !pending.is_outside && !is_conflict {
             match mirror.plan_delete(view, (path, pending), known.as_ref())? {
@@ -70,7 +82,9 @@ impl BucketState {
                         .map(|()| true);
                 }
                 DeletePlan::Now { is_counted: true } => {
-                    is_counted = bucket.dependents(&bucket.remote(&key, None))?.is_empty()
+                    // A stop that has begun stays until its confirmation.
+                    is_counted = (mirror.lacks_bin() || mirror.progress.safety_stop.held().is_some())
+                        && bucket.dependents(&bucket.remote(&key, None))?.is_empty();
                 }
                 DeletePlan::Wait(..) | DeletePlan::Now { is_counted: false } => {}
             }
@@ -94,6 +108,12 @@ impl BucketState {
         if !mirror.missing.begin(path, from.as_ref()) {
             return Ok(true);
         }
+        if !pending.is_outside && bucket.target.keeps_directories() {
+            mirror.note_directories(path)?;
+        }
+        if let Some(row) = &row {
+            self.sending.insert(Arc::clone(path), row.version);
+        }
         let step = Step {
             original: mirror.original(&bucket, from.as_deref().zip(row.as_ref()))?,
             bucket,
@@ -108,10 +128,12 @@ impl BucketState {
             row,
             agreed: known
                 .clone()
-                .filter(|known| (!is_conflict || is_outdated) && !known.etag.is_empty()),
+                .filter(|known| (!is_conflict || is_outdated) && !known.etag.is_empty())
+                .map(|known| with_trusted_time(mirror, known)),
             is_outdated,
             was_unanswered: mirror.is_unanswered(path)?,
             is_unanswered: Cell::new(false),
+            journal: StepJournal::new(mirror.open_requests(path)?),
             repairs: mirror.repairs_objects() || (pending.doubt == Doubt::Content && !pending.may_remove),
             listing: (
                 mirror.progress.listing,
@@ -120,18 +142,40 @@ impl BucketState {
             parts_in_memory,
             _turn: turn,
         };
+        Self::spawn_step(mirror, step, known, from, is_counted);
+        Ok(true)
+    }
+
+    /// Returns the bucket, unless a step for `path` must wait.
+    fn bucket_for_step(&self, mirror: &Mirror, path: &str) -> Option<Rc<Bucket>> {
+        // A step may store these rows by itself, and an older value must not follow.
+        self.open
+            .clone()
+            .filter(|_| !self.upkeep.is_draining)
+            .filter(|_| mirror.rows.is_row_written(&object_row(mirror.key, path)))
+            .filter(|_| mirror.rows.is_row_written(&row_key(mirror.key, REQUESTS, path)))
+    }
+
+    /// Runs a step. `from` is the old path of a moved file; `is_counted` is for the safety stop.
+    fn spawn_step(
+        mirror: &mut Mirror,
+        step: Step,
+        known: Option<ObjectRow>,
+        from: Option<Arc<str>>,
+        is_counted: bool,
+    ) {
         let run = async move {
             let result = step.run().await;
             (step, result)
         };
         mirror.spawn_in_bucket(run, move |state, mirror, (step, result)| {
             mirror.missing.end(&step.path, from.as_ref());
+            state.sending.remove(&step.path);
             if is_counted && !matches!(result, Ok(Settled::Deleted)) {
                 mirror.progress.safety_stop.undo_delete();
             }
             state.finish_step(mirror, &step, known.as_ref(), result)
         });
-        Ok(true)
     }
 
     /// Notes the result of a step, before which the mirror has `known` an object.
@@ -143,10 +187,23 @@ impl BucketState {
         result: Result<Settled, TransferError>,
     ) -> Result<(), Error> {
         let (path, row) = (&step.path, step.row.as_ref());
-        if step.is_unanswered.get() && BucketRule::RecordUnanswered.applies() {
+        let is_unanswered = step.is_unanswered.get() && BucketRule::RecordUnanswered.applies();
+        mirror.close_journal(path, &step.journal, is_unanswered)?;
+        if is_unanswered {
             mirror.note_unanswered(path)?;
-            // The next step may be that of another mode.
-            mirror.missing.note_sent(path, false);
+        }
+        let is_refused = matches!(&result, Err(TransferError::Target(error)) if error.is_refusal());
+        mirror
+            .missing
+            .note_refused(path, is_refused && !step.pending.is_outside);
+        // These versions have reached the bucket, even if a client has replaced them meanwhile.
+        let sent = row.filter(|_| matches!(result, Ok(Settled::Equal(..))));
+        for version in known
+            .map(|known| known.version)
+            .into_iter()
+            .chain(sent.map(|row| row.version))
+        {
+            mirror.rows.remove(Superseded::key(mirror.key, path, version))?;
         }
         let settled = match result {
             Ok(settled) => settled,
@@ -156,7 +213,7 @@ impl BucketState {
                 return mirror.fail_file(path, error.text, Doubt::Existence, Duration::ZERO);
             }
             Err(error) => {
-                if matches!(&error, TransferError::Target(error) if error.is_refusal()) {
+                if is_refused {
                     self.next_probe.get_or_insert(
                         clock::monotonic() + retry_pause(step.pending.attempts.saturating_add(2), false),
                     );
@@ -165,12 +222,24 @@ impl BucketState {
             }
         };
         mirror.note_success();
+        self.answered_at = self.answered_at.map(|_| clock::monotonic());
         mirror.refusals.note_accepted();
         mirror.missing.note_lost(path, matches!(settled, Settled::Lost));
         let pause = retry_pause(step.pending.attempts.saturating_add(1), false);
         match (settled, row) {
-            (Settled::Equal(etag), Some(row)) => mirror.put_object(path, &mirror.object_of(row, &etag))?,
-            (Settled::Absent | Settled::Deleted, _) | (Settled::Skipped | Settled::Equal(_), None) => {
+            (Settled::Equal(etag, modified_s), Some(row)) => {
+                mirror.progress.bucket.has_written |= step.journal.is_stored.get();
+                mirror
+                    .missing
+                    .note_arrived(path, step.pending.last_event, clock::now_ms());
+                // Google lists the time of the last change of the metadata, which a HEAD request does not show.
+                let object = ObjectRow {
+                    modified_s: modified_s.map(|time| time.max(step.pending.listed_s)),
+                    ..mirror.object_of(row, &etag)
+                };
+                mirror.put_object(path, &object)?;
+            }
+            (Settled::Absent | Settled::Deleted, _) | (Settled::Skipped | Settled::Equal(..), None) => {
                 mirror.remove_object(path)?
             }
             // An eviction would find the other object again, and repeat this step without end.
@@ -222,6 +291,17 @@ impl Mirror {
     /// Returns true if no other program deletes objects.
     pub(super) fn repairs_objects(&self) -> bool {
         self.settings.refresh_seconds.is_none() || self.progress.is_fetching_back()
+    }
+
+    /// Notes the directories that an upload may create in the store, so that no refresh revives them.
+    fn note_directories(&mut self, path: &str) -> Result<(), Error> {
+        for (end, _) in path.match_indices('/') {
+            let key = row_key(self.key, DIRECTORY, path.split_at(end).0);
+            if self.rows.get(&key)?.is_none() {
+                self.rows.put(key, Vec::new());
+            }
+        }
+        Ok(())
     }
 
     /// Returns the object that a file had at the path from which it was moved.

@@ -1,7 +1,8 @@
 //! Refreshes: compare a listing of the bucket with the entity tags that the mirror knows.
 //!
-//! A refresh writes nothing for an unchanged object. Stores list in different orders, so it remembers a hash of each
-//! known path that it has seen. Only a complete listing shows which objects are gone, and a step confirms each change.
+//! A refresh writes only once for an unchanged object, to record its time. Stores list in different orders, so it
+//! remembers a hash of each known path that it has seen. Only a complete listing shows which objects are gone, and a
+//! step confirms each change.
 
 use std::collections::HashSet;
 use std::hash::BuildHasher as _;
@@ -19,19 +20,24 @@ use object_store::ObjectMeta;
 
 use super::BucketState;
 use super::adoption::Adoption;
-use super::requests::Bucket;
+use super::census::Census;
+use super::listed_markers::{ListedMarkers, Sightings};
+use super::requests::{ANSWER_TIMEOUT, Bucket, answer_of};
 use crate::mirrors::bucket_rules::BucketRule;
 use crate::mirrors::mirror::Mirror;
 use crate::mirrors::missing_files::Doubt;
-use crate::mirrors::phase::Input;
-use crate::mirrors::rows::{MARKER, object_row, path_of, read_objects, row_key};
+use crate::mirrors::rows::{DIRECTORY, ObjectRow, object_row, row_key};
 use crate::mirrors::settings::usual_refresh;
 use crate::upload::{TransferError, location_of};
 
 /// Objects that are compared at a time.
-const STEP_MAX_COUNT: usize = 250;
-/// Pause after a refresh as a multiple of its duration, so that refreshes take a tenth of the time.
-const REST_FACTOR: u32 = 9;
+pub(super) const STEP_MAX_COUNT: usize = 250;
+/// Shortest pause after a refresh, even if the next one is requested.
+const REST_MIN: Duration = Duration::from_millis(100);
+/// Further such pause for each later page, so that large listings take about a tenth of the time.
+const PAGE_REST: Duration = Duration::from_secs(1);
+/// Longest timeout of a page, which is that of a silent connection.
+const PAGE_TIMEOUT_MAX: Duration = Duration::from_secs(180);
 /// Pause for each request, which allows 10,000 a day. An interval below the default lifts this limit.
 const REQUEST_PAUSE: Duration = Duration::from_millis(8640);
 /// Interval of the refreshes if no other program writes.
@@ -42,44 +48,37 @@ const FAILURE_PAUSE: Duration = Duration::from_secs(10);
 /// Schedule of the refreshes, and the running one.
 pub(super) struct RefreshState {
     /// `None` also while the running refresh waits for a reply.
-    ready: Option<Box<Refresh>>,
+    pub ready: Option<Box<Refresh>>,
     due: Instant,
     /// Earliest time of a requested refresh.
     earliest: Instant,
     is_requested: bool,
+    /// Longest wait for a page.
+    page_timeout: Duration,
+    /// Markers that wait for the next listing.
+    sightings: Sightings,
+    /// True once this run has found or written the identity object.
+    pub has_seen_identity: bool,
 }
 
 /// A running refresh.
-struct Refresh {
-    number: u32,
-    begun: Instant,
+pub(super) struct Refresh {
+    pub number: u32,
     /// `None` after the last page.
     pages: Option<BoxStream<'static, Result<ListedPage, TargetError>>>,
     /// Rest of the last page, in reverse order.
     page: ListedPage,
     requests: u32,
+    /// Time that the slowest page has taken.
+    slowest: Duration,
     seen: HashSet<u64>,
     skipped: u64,
     /// True once `maxFiles` has refused an entry.
     is_full: bool,
     /// The mirror's own directory, until the first refresh has created it.
     top: Option<TreePath>,
-    census: Census,
-}
-
-/// Pass over the known objects after a listing. If some are gone and may go, a second pass queues them.
-#[derive(Default)]
-struct Census {
-    after: Option<String>,
-    is_second: bool,
-    /// Number of the changes of objects at its beginning.
-    changes: u64,
-    objects: u64,
-    bytes: u64,
-    gone: u64,
-    /// True if an object of an earlier refresh remains. A later one may have reached an emptied bucket.
-    has_witness: bool,
-    example: String,
+    markers: ListedMarkers,
+    pub census: Census,
 }
 
 impl RefreshState {
@@ -89,6 +88,9 @@ impl RefreshState {
             due: now,
             earliest: now,
             is_requested: false,
+            page_timeout: ANSWER_TIMEOUT,
+            sightings: Sightings::new(),
+            has_seen_identity: false,
         }
     }
 }
@@ -96,6 +98,25 @@ impl RefreshState {
 impl Refresh {
     fn hash(&self, path: &str) -> u64 {
         self.seen.hasher().hash_one(path)
+    }
+
+    /// Returns a timeout for pages that this store can meet, even if it always lists slowly.
+    fn page_timeout(&self) -> Duration {
+        (self.slowest * 2).clamp(ANSWER_TIMEOUT, PAGE_TIMEOUT_MAX)
+    }
+
+    fn add_page(&mut self, mut page: ListedPage, rest: BoxStream<'static, Result<ListedPage, TargetError>>) {
+        self.markers.note_page(&page.objects);
+        page.objects.reverse();
+        self.requests = self.requests.saturating_add(1);
+        self.skipped += page.invalid_count;
+        self.page = page;
+        self.pages = Some(rest);
+    }
+
+    /// Returns true if the listing has shown the known object of a path.
+    pub(super) fn has_seen(&self, path: &str) -> bool {
+        self.seen.contains(&self.hash(path))
     }
 }
 
@@ -168,7 +189,7 @@ impl BucketState {
         let is_wanted = state.is_requested || mirror.progress.phase().is_listing();
         if !mirror.touched.is_watched()
             && now >= if is_wanted { state.earliest } else { state.due }
-            && let Err(error) = self.begin_refresh(mirror, bucket, now)
+            && let Err(error) = self.begin_refresh(mirror, bucket)
         {
             return self.fail_refresh(mirror, &error).map(|()| false);
         }
@@ -187,48 +208,57 @@ impl BucketState {
         if refresh.top.is_some() || !refresh.page.objects.is_empty() || !refresh.page.directories.is_empty() {
             self.compare_page(mirror, bucket, refresh)?;
         } else if let Some(pages) = refresh.pages.take() {
+            refresh.markers.drop_outdated(mirror);
             mirror.touched.watch();
-            mirror.spawn_in_bucket(pages.into_future(), |state, mirror, (page, pages)| {
-                match page {
-                    Some(Ok(mut page)) => {
-                        page.objects.reverse();
-                        refresh.requests = refresh.requests.saturating_add(1);
-                        refresh.skipped += page.invalid_count;
-                        (refresh.page, refresh.pages) = (page, Some(pages));
+            let page = answer_of(self.refresh.page_timeout, pages.into_future());
+            mirror.spawn_in_bucket(page, move |state, mirror, answer| {
+                refresh.slowest = refresh.slowest.max(clock::monotonic() - now);
+                state.refresh.page_timeout = state.refresh.page_timeout.max(refresh.page_timeout());
+                match answer {
+                    Ok((Some(Ok(page)), pages)) => refresh.add_page(page, pages),
+                    Ok((Some(Err(error)), _)) | Err(error) => {
+                        return state.fail_refresh(mirror, &error.into());
                     }
-                    Some(Err(error)) => return state.fail_refresh(mirror, &error.into()),
-                    None => refresh.census.changes = mirror.touched.count,
+                    Ok((None, _)) => {
+                        refresh.census.changes = mirror.touched.count;
+                        refresh.markers.end_listing();
+                    }
                 }
                 state.refresh.ready = Some(refresh);
                 Ok(())
             });
-        } else if mirror.count_objects(&mut refresh)? || mirror.begin_removals(&mut refresh.census) {
+        } else if refresh.markers.is_waiting() {
+            // They are the last page.
+            refresh.page.objects = refresh.markers.release(mirror).unwrap_or_default();
+            let has_more = !refresh.markers.is_waiting();
             self.refresh.ready = Some(refresh);
+            return Ok(has_more);
         } else {
-            self.finish_refresh(mirror, &refresh, now);
+            self.take_census(mirror, bucket, refresh)?;
         }
         Ok(true)
     }
 
-    fn begin_refresh(
-        &mut self,
-        mirror: &mut Mirror,
-        bucket: &Bucket,
-        now: Instant,
-    ) -> Result<(), TransferError> {
+    fn begin_refresh(&mut self, mirror: &mut Mirror, bucket: &Bucket) -> Result<(), TransferError> {
         mirror.progress.listing += 1;
         let state = &mut self.refresh;
         state.ready = Some(Box::new(Refresh {
             number: mirror.progress.listing,
-            begun: now,
             pages: Some(bucket.target.guarded()?.list(&location_of(&mirror.files.prefix)?)),
             page: ListedPage::default(),
             requests: 0,
+            slowest: Duration::ZERO,
             seen: HashSet::new(),
             skipped: 0,
             is_full: mirror.progress.is_fetching_back(),
             top: Some(mirror.files.directory.clone())
                 .filter(|top| mirror.progress.bucket.refreshed_at.is_none() && top.name().is_some()),
+            // The first refresh sends no events.
+            markers: if mirror.progress.bucket.refreshed_at.is_some() && BucketRule::MarkerLast.applies() {
+                ListedMarkers::gathering(state.sightings.clone())
+            } else {
+                ListedMarkers::default()
+            },
             census: Census::default(),
         }));
         state.is_requested = false;
@@ -236,7 +266,7 @@ impl BucketState {
         Ok(())
     }
 
-    fn fail_refresh(&mut self, mirror: &mut Mirror, error: &TransferError) -> Result<(), Error> {
+    pub(super) fn fail_refresh(&mut self, mirror: &mut Mirror, error: &TransferError) -> Result<(), Error> {
         self.status.refresh_error = Some(error.to_string());
         let state = &mut self.refresh;
         state.is_requested = true;
@@ -275,7 +305,7 @@ impl BucketState {
                 && !refresh.is_full
                 && mirror
                     .rows
-                    .get(&row_key(mirror.key, MARKER, bucket.below(&path)))?
+                    .get(&row_key(mirror.key, DIRECTORY, bucket.below(&path)))?
                     .is_none()
             {
                 adoption.directories.push(path);
@@ -314,7 +344,8 @@ impl BucketState {
         Ok(())
     }
 
-    fn finish_refresh(&mut self, mirror: &mut Mirror, refresh: &Refresh, now: Instant) {
+    pub(super) fn finish_refresh(&mut self, mirror: &mut Mirror, refresh: Box<Refresh>) {
+        let now = clock::monotonic();
         mirror.note_success();
         self.status.refresh_error = None;
         let progress = &mut mirror.progress;
@@ -323,6 +354,7 @@ impl BucketState {
         (progress.bucket.last_listing, progress.bucket.skipped) = (refresh.number, refresh.skipped);
         if progress.phase().is_listing() && progress.listing == refresh.number {
             progress.finish_listing(true, mirror.context.work.started);
+            progress.bucket.distrusts_times = false;
         }
         let interval = match mirror.settings.refresh_seconds {
             None => CHECK_INTERVAL,
@@ -331,21 +363,14 @@ impl BucketState {
         };
         let state = &mut self.refresh;
         mirror.touched.end_watch();
-        // A refresh may have stood still for hours, for example while the log was full.
-        state.earliest = now + ((now - refresh.begun) * REST_FACTOR).min(CHECK_INTERVAL);
+        state.earliest = now + REST_MIN + PAGE_REST * refresh.requests.saturating_sub(1);
         state.due = state.earliest.max(now + interval);
+        state.page_timeout = refresh.page_timeout();
+        state.sightings = refresh.markers.sightings;
     }
 }
 
 impl Mirror {
-    /// Lets the files follow whose removal waits.
-    pub(in crate::mirrors) fn confirm_removals(&mut self) {
-        if self.progress.bucket.removals.held().is_some() {
-            self.progress.bucket.removals.confirm();
-            self.progress.apply(Input::List);
-        }
-    }
-
     fn compare_object(
         &mut self,
         view: &dyn View,
@@ -362,12 +387,13 @@ impl Mirror {
         if let Some(known) = self.object(path)? {
             refresh.seen.insert(refresh.hash(path));
             let is_lost = self.missing.get(path).is_some_and(|file| file.is_lost);
-            let is_same = known.is_listed_as(listed) && !known.etag.is_empty() && !is_lost;
-            return if is_same {
-                Ok(())
-            } else {
-                self.look_at(path, Doubt::Existence, false)
-            };
+            let is_rewritten = known.is_older_than(listed) && !self.progress.bucket.distrusts_times;
+            if known.is_listed_as(listed) && !known.etag.is_empty() && !is_lost && !is_rewritten {
+                self.record_time(bucket, (path, known), listed);
+            } else if !refresh.markers.holds_back(listed) {
+                self.look_at_listed(path, listed)?;
+            }
+            return Ok(());
         }
         let row = lookup(view, self.key.association, &TreePath::from_walk(&full_path))?;
         let may_be_own = (self.touched.contains(path) && BucketRule::DistrustOldPages.applies())
@@ -387,89 +413,34 @@ impl Mirror {
                 )?;
             }
             (Some(_), None) if refresh.is_full && !may_be_own => refresh.skipped += 1,
+            (Some(_), None) if refresh.markers.holds_back(listed) => {}
             (Some(file), None) if !may_be_own && self.missing.try_lock(&Arc::from(path)) => {
                 adoption.files.push(file)
             }
-            (Some(_), _) => self.look_at(path, Doubt::Existence, false)?,
+            (Some(_), _) => self.look_at_listed(path, listed)?,
         }
         Ok(())
     }
 
-    /// Compares some known objects with the complete listing. Returns false after the last one.
-    fn count_objects(&mut self, refresh: &mut Refresh) -> Result<bool, Error> {
-        let view = self.context.client.view();
-        let page = read_objects(
-            view.as_ref(),
-            &self.rows,
-            self.key,
-            "",
-            refresh.census.after.as_deref(),
-            STEP_MAX_COUNT,
-        )?;
-        for (path, object) in page
-            .entries
-            .iter()
-            .filter(|(path, _)| page.end.as_ref().is_none_or(|end| path <= end))
-        {
-            let path = path_of(path);
-            let (is_listed, census) = (refresh.seen.contains(&refresh.hash(&path)), &mut refresh.census);
-            census.objects += 1;
-            census.bytes = census.bytes.saturating_add(object.size);
-            if object.listing >= refresh.number {
-                // It was stored during the listing.
-            } else if is_listed {
-                census.has_witness |= object.listing < self.progress.bucket.last_listing;
-            } else if self.progress.phase().is_verification() {
-                self.look_at(&path, Doubt::Content, false)?;
-            } else if census.is_second || !self.would_remove(view.as_ref(), &path, object.version)? {
-                self.look_at(&path, Doubt::Existence, census.is_second)?;
-            } else {
-                census.gone += 1;
-                census.example = path;
-            }
-        }
-        refresh.census.after = page.end.map(|end| path_of(&end));
-        Ok(refresh.census.after.is_some())
+    fn look_at_listed(&mut self, path: &str, listed: &ObjectMeta) -> Result<(), Error> {
+        self.look_at(path, Doubt::Existence, false)?;
+        self.missing.note_listed(path, listed.last_modified.timestamp());
+        Ok(())
     }
 
-    /// Returns true if the file of a path would follow the delete of an object with this version.
-    fn would_remove(&self, view: &dyn View, path: &str, version: u64) -> Result<bool, Error> {
-        let Some(row) = self
-            .mirrored_row(view, &self.files.full_path(path))?
-            .filter(|_| !self.repairs_objects())
-        else {
-            return Ok(false);
-        };
-        let is_at_key = row.remote().and_then(|remote| self.files.path_of(&remote.key))
-            == Some(self.files.full_path(path));
-        Ok(is_at_key
-            || (row.version == version && !self.may_be_own_work(path)? && self.conflict(path)?.is_none()))
-    }
-
-    /// Asks the safety stop after the first pass. Returns true if a second one follows.
-    fn begin_removals(&mut self, census: &mut Census) -> bool {
-        if std::mem::replace(&mut census.is_second, true) {
-            return false;
-        }
-        if census.changes == self.touched.count && self.transfers.is_empty() {
-            // A crash after an adoption leaves the totals behind the rows.
-            (self.progress.objects, self.progress.bytes) = (census.objects, census.bytes);
-        }
-        let (gone, stop) = (census.gone, &mut self.progress.bucket.removals);
-        stop.begin_comparison();
-        if (!census.has_witness && BucketRule::DistrustEmptyBucket.applies())
-            || self
-                .context
-                .registrar
-                .registry()
-                .removal_hold(self.key.association)
-                .is_some()
+    /// Stores the modification time of an unchanged object, unless its row has one that counts.
+    fn record_time(&mut self, bucket: &Bucket, (path, mut known): (&str, ObjectRow), listed: &ObjectMeta) {
+        let time = Some(listed.last_modified.timestamp());
+        let is_wanted =
+            known.modified_s.is_none() || (self.progress.bucket.distrusts_times && known.modified_s != time);
+        // A step may store the row by itself.
+        if is_wanted
+            && bucket.stores_times()
+            && self.missing.get(path).is_none()
+            && !self.touched.contains(path)
         {
-            stop.stop();
+            known.modified_s = time;
+            self.rows.put(object_row(self.key, path), known.encode());
         }
-        let may_remove =
-            gone > 0 && stop.may_delete_all(clock::now_ms(), census.objects, gone, &census.example);
-        stop.caught_up();
-        may_remove
     }
 }

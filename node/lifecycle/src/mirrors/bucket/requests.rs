@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use filegrid_base::clock;
+use filegrid_common::cluster_version::Level;
 use filegrid_jobs::Job;
 use filegrid_store::{ChangeSource, RemoteFile, RemoteFileScan, StoreError};
-use filegrid_targets::{INTERNAL_DIRECTORY, OpenTarget, TargetError};
+use filegrid_targets::{FileAccess, INTERNAL_DIRECTORY, OpenTarget, TargetError};
 use filegrid_tree::{Actor, Command, OffloadedFile, Origin, Protocol, RemoteContent};
 use object_store::Attributes;
 use tokio::time::timeout;
@@ -24,10 +25,10 @@ use crate::upload::{TransferError, WriteGuard, location_of};
 
 /// Files that one change relocates. Their rows may be long.
 const RELOCATED_MAX_COUNT: usize = 32;
-/// Longest wait for a HEAD request.
+/// Longest wait for a HEAD request, and at first for a page of a listing.
 ///
 /// With all its repetitions, a silent bucket would look healthy for minutes.
-const LOOK_TIMEOUT: Duration = Duration::from_secs(20);
+pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Bucket of a running mirror. All its concurrent work shares it.
 pub(super) struct Bucket {
@@ -52,6 +53,15 @@ pub(in crate::mirrors) fn held_prefix(files: &MirroredFiles) -> String {
         "{INTERNAL_DIRECTORY}/held/{}/{}/",
         files.association, files.mirror
     )
+}
+
+/// Waits for a request that changes nothing.
+pub(super) async fn answer_of<T>(
+    longest: Duration,
+    request: impl Future<Output = T>,
+) -> Result<T, TargetError> {
+    let answer = timeout(longest, request).await;
+    answer.map_err(|_| TargetError::temporary("the bucket does not answer"))
 }
 
 impl Bucket {
@@ -90,14 +100,18 @@ impl Bucket {
     }
 
     pub(super) async fn look(&self, key: &str) -> Result<Option<SeenObject>, TransferError> {
-        let seen = timeout(LOOK_TIMEOUT, SeenObject::read(&self.target, &location_of(key)?)).await;
-        match seen.map_err(|_| TargetError::temporary("the bucket does not answer"))?? {
+        match answer_of(ANSWER_TIMEOUT, SeenObject::read(&self.target, &location_of(key)?)).await?? {
             Some(seen) if seen.info.etag.is_empty() => Err(TargetError::refusal(
                 "the store reports no entity tag, which a bucket mirror needs",
             )
             .into()),
             seen => Ok(seen),
         }
+    }
+
+    /// Returns true if rows may have the modification times of objects, which older nodes cannot read.
+    pub(super) fn stores_times(&self) -> bool {
+        self.context.registrar.current().cluster_version() >= Level::V0_6
     }
 
     pub(super) fn check_settings(&self) -> Result<(), TransferError> {
@@ -144,12 +158,11 @@ impl Bucket {
     ) -> Result<String, TransferError> {
         self.check_settings()?;
         let (location, attributes) = (location_of(to)?, from.attributes_with(own));
-        let etag = guard.note(
-            self.target
-                .guarded()?
-                .copy(&from.meta, &location, attributes, guard.replaced)
-                .await,
-        )?;
+        let copy = self
+            .target
+            .guarded()?
+            .copy(&from.meta, &location, attributes, guard.replaced);
+        let etag = guard.send(copy).await?;
         let etag = plain_etag(&etag);
         // Until it is verified, the copy must not pass for the object of another program.
         let was_unanswered = guard.is_unanswered.replace(true);
@@ -189,6 +202,7 @@ impl Bucket {
                 replaced: None,
                 is_unanswered: &unused,
                 has_progress: &unused,
+                record: None,
             };
             let etag = self.copy(seen, &key, Attributes::new(), &guard).await?;
             refer(self.remote(&key, Some(&etag))).await
@@ -221,7 +235,25 @@ impl Bucket {
                 .relocate(self.files.association, &object, &held);
             Ok(())
         };
-        self.with_held(seen, relocate_all).await
+        match self.with_held(seen, relocate_all).await {
+            Err(TransferError::Target(error)) if !error.is_transient() && !error.is_target_wide() => {
+                // Amazon, for example, copies an object with tags only with further rights.
+                self.dependents(&object)?
+                    .into_iter()
+                    .for_each(|file| self.request_content(file));
+                Err(TransferError::interrupted(&format!(
+                    "the node fetches the old content first, because the store cannot copy it: {error}"
+                )))
+            }
+            held => held,
+        }
+    }
+
+    /// Lets the node fetch the content of a file.
+    pub(super) fn request_content(&self, file: RemoteFile) {
+        let wanted = FileAccess::Wanted(file.association, file.remote, file.row.version, None);
+        // Nobody receives it while the node stops.
+        let _ = self.context.accesses.send(wanted);
     }
 
     pub(super) async fn relocate<'f>(

@@ -6,18 +6,22 @@ use std::sync::Arc;
 
 use filegrid_base::metrics::{self, MirrorOutcome};
 use filegrid_jobs::Turn;
+use filegrid_jobs::rows::encode;
 use filegrid_store::{ChangeSource, JobRecord, RemoteFile, StoreError};
 use filegrid_targets::{ErrorCause, TargetError};
 use filegrid_tree::{BinPolicy, Command, FileRow, RemoteContent, RemoveKind, TreePath};
+use serde_json::json;
 
 use super::decision::{Decision, Sides};
+use super::journal::{Request, StepJournal};
 use super::requests::Bucket;
+use super::superseded::encode_report;
 use crate::history::DataHistory;
 use crate::mirrors::missing_files::{Doubt, MissingFile};
-use crate::mirrors::rows::{ObjectRow, object_row};
+use crate::mirrors::rows::{ObjectRow, REQUESTS, object_row, row_key};
 use crate::mirrors::steps::unavailable;
 use crate::object_info::{ObjectInfo, SeenObject, plain_etag};
-use crate::upload::{FileToUpload, TransferError, WriteGuard, has_sha256, upload};
+use crate::upload::{FileToUpload, RequestRecord, TransferError, WriteGuard, has_sha256, upload};
 
 /// Work on one path, which has its key for itself.
 pub(super) struct Step {
@@ -39,6 +43,7 @@ pub(super) struct Step {
     pub was_unanswered: bool,
     /// Set if that holds for a request of this step.
     pub is_unanswered: Cell<bool>,
+    pub journal: StepJournal,
     /// See [`Sides::repairs`].
     pub repairs: bool,
     /// Number of the present listing, and true unless it is the first one.
@@ -49,8 +54,8 @@ pub(super) struct Step {
 
 /// Result of a step.
 pub(super) enum Settled {
-    /// The object with this entity tag has the content of the file.
-    Equal(String),
+    /// The object with this entity tag has the content of the file. A HEAD request gives its time too.
+    Equal(String, Option<i64>),
     /// There is neither a file nor an object.
     Absent,
     /// The object was deleted.
@@ -102,8 +107,12 @@ impl Step {
                 .as_ref()
                 .map(|agreed| (agreed.version, agreed.etag.as_str())),
             object: found.as_ref().map(|found| found.info.etag.as_str()),
-            is_own_work: self.pending.may_be_sent
-                && found.as_ref().map_or(Ok(true), |found| self.is_own(found))?,
+            is_rewritten: found.as_ref().is_some_and(|found| self.is_rewritten(found)),
+            is_own_work: match (&found, &self.row) {
+                (Some(found), _) => self.pending.may_be_sent && self.is_own(found)?,
+                (None, Some(row)) => self.journal.before.may_have_deleted(row.version),
+                (None, None) => false,
+            },
             repairs: self.repairs,
         };
         // Content that is not at this key may be the last copy of its version.
@@ -113,9 +122,9 @@ impl Step {
         };
         match (sides.decide(), found.as_ref()) {
             (Decision::Agree, None) => Ok(Settled::Absent),
-            (Decision::Agree, Some(found)) => self.settle(found.info.etag.clone()).await,
+            (Decision::Agree, Some(found)) => self.settle_with(found).await,
             (Decision::Compare, Some(found)) if self.has_same_content(found).await? => {
-                self.settle(found.info.etag.clone()).await
+                self.settle_with(found).await
             }
             (Decision::Compare, Some(found)) if !sides.is_own_work => {
                 Ok(Settled::Conflict(Box::new(found.info.clone())))
@@ -127,6 +136,13 @@ impl Step {
             (Decision::Follow | Decision::Remove, found) => self.follow(found, bin).await,
             (Decision::Lost, _) => Ok(Settled::Lost),
         }
+    }
+
+    /// Returns true if another program has written the agreed object again, which only its time shows.
+    fn is_rewritten(&self, found: &SeenObject) -> bool {
+        let is_later =
+            |agreed: &ObjectRow| agreed.etag == found.info.etag && agreed.is_older_than(&found.meta);
+        self.agreed.as_ref().is_some_and(is_later) && !found.is_written_by(self.bucket.owner())
     }
 
     /// Returns true if the mirror has written an object, and not in a time that an older `DATA` lacks.
@@ -170,24 +186,63 @@ impl Step {
     /// Replaces or deletes the object.
     async fn send(&self, found: Option<&SeenObject>) -> Result<Settled, TransferError> {
         let bucket = &self.bucket;
+        let request = match (&self.row, &self.agreed) {
+            (None, _) => Request::Delete,
+            (Some(row), Some(agreed)) if agreed.version == row.version && !self.repairs => {
+                Request::Repeat(row.version)
+            }
+            (Some(row), _) => Request::Write(row.version),
+        };
         let guard = WriteGuard {
             replaced: found.map(|found| &found.meta),
             is_unanswered: &self.is_unanswered,
             has_progress: &bucket.has_progress,
+            record: Some(self.record_of(request)?),
         };
         if let Some(found) = found {
             bucket.vacate(found).await?;
         }
         bucket.check_settings()?;
-        match (&self.row, found) {
-            (Some(row), _) => self.store(row, &guard).await,
+        let settled = match (&self.row, found) {
+            (Some(row), _) => self.store(row, &guard).await?,
             (None, Some(found)) => {
-                guard.note(bucket.target.guarded()?.delete(&found.meta).await)?;
+                guard.send(bucket.target.guarded()?.delete(&found.meta)).await?;
                 metrics::note_mirrored(MirrorOutcome::Deleted, 0);
-                Ok(Settled::Deleted)
+                Settled::Deleted
             }
-            (None, None) => Ok(Settled::Absent),
+            (None, None) => Settled::Absent,
+        };
+        if let (Request::Repeat(version), None) = (request, found) {
+            self.journal.answered.update(|open| open.after_repeat(version));
         }
+        Ok(settled)
+    }
+
+    /// Returns the record of a request, with a report if a program may have taken the same version before.
+    fn record_of(&self, request: Request) -> Result<RequestRecord<'_>, TransferError> {
+        let mirror = self.bucket.job.key;
+        let open = self.journal.before;
+        let must_report = !self.repairs && open.must_report(request);
+        let mut activities = Vec::new();
+        if must_report {
+            let reason =
+                "the bucket has not answered a request, so the file is sent again and may arrive twice";
+            let bytes = self.row.as_ref().map(|row| row.size);
+            let facts = json!({"code": "repeated", "bytes": bytes, "reason": reason});
+            encode_report(mirror, self.full_path.as_str(), facts, &mut activities);
+        }
+        let sent = open.with(request, must_report);
+        self.journal.unanswered.set(sent);
+        self.journal.answered.set(if must_report { sent } else { open });
+        Ok(RequestRecord {
+            events: (&self.bucket.context.events, mirror.association),
+            row: (
+                row_key(mirror, REQUESTS, &self.path),
+                encode(&sent).map_err(unavailable)?,
+            ),
+            activities,
+            is_stored: &self.journal.is_stored,
+        })
     }
 
     /// Writes the object, by a copy if the bucket has the content.
@@ -219,7 +274,7 @@ impl Step {
                     copied => {
                         let etag = copied?;
                         metrics::note_mirrored(MirrorOutcome::Copied, 0);
-                        return self.settle(etag).await;
+                        return self.settle(etag, None).await;
                     }
                 },
                 None if evicted.is_none() => {}
@@ -236,7 +291,7 @@ impl Step {
             .unwrap_or_default();
         metrics::note_mirrored(MirrorOutcome::Uploaded, row.size);
         bucket.has_progress.set(true);
-        self.settle(plain_etag(&etag).to_owned()).await
+        self.settle(plain_etag(&etag).to_owned(), None).await
     }
 
     /// Returns the file as it is now, if it is still this version, and evicted.
@@ -252,8 +307,16 @@ impl Step {
         Ok(file.filter(|file| file.row.version == row.version))
     }
 
+    async fn settle_with(&self, found: &SeenObject) -> Result<Settled, TransferError> {
+        let modified_s = self
+            .bucket
+            .stores_times()
+            .then(|| found.meta.last_modified.timestamp());
+        self.settle(found.info.etag.clone(), modified_s).await
+    }
+
     /// Points an evicted file at the object of its own path, which has its content.
-    async fn settle(&self, etag: String) -> Result<Settled, TransferError> {
+    async fn settle(&self, etag: String, modified_s: Option<i64>) -> Result<Settled, TransferError> {
         let own = self.bucket.remote(&self.key, Some(&etag));
         let is_safe = !self.was_unanswered && !self.is_unanswered.get();
         if let Some(file) = self.evicted_file()?.filter(|file| is_safe && file.remote != own) {
@@ -262,7 +325,7 @@ impl Step {
                 tracing::debug!(%error, mirror = %self.bucket.files.mirror, "cannot point a file at its object yet");
             }
         }
-        Ok(Settled::Equal(etag))
+        Ok(Settled::Equal(etag, modified_s))
     }
 
     /// Replaces or removes the file.

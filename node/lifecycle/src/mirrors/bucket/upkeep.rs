@@ -9,7 +9,6 @@ use filegrid_base::{clock, trusted_clock};
 use filegrid_common::backoff::Backoff;
 use filegrid_jobs::rows::{decode, encode};
 use filegrid_store::{RemoteFile, RemoteFileScan};
-use filegrid_targets::FileAccess;
 use filegrid_tree::{Command, TreePath};
 use object_store::ObjectStoreExt as _;
 
@@ -267,7 +266,7 @@ impl BucketState {
                             || mirror.progress.bucket.removals.held().is_some()
                             || !mirror.has_room() => {}
                     Some(path) => mirror.look_at(path, Doubt::Existence, false)?,
-                    None => mirror.request_content(file),
+                    None => bucket.request_content(file),
                 }
             }
         }
@@ -350,7 +349,8 @@ impl BucketState {
                     .as_ref()
                     .is_some_and(|path| directories.iter().all(|top| path.strip_prefix(top).is_none()))
         };
-        let (bucket, is_stalled) = (Rc::clone(bucket), upkeep.stalled.0 > 0);
+        let is_stalled = upkeep.stalled.0 > 0;
+        let [bucket, fetcher] = [bucket; 2].map(Rc::clone);
         let search = async move {
             let files = find_evicted(&bucket.context, &bucket.files, FETCHED_MAX_COUNT, is_wanted).await?;
             let lost = if is_stalled {
@@ -383,7 +383,7 @@ impl BucketState {
                 mirror.progress.bucket = BucketProgress::default();
                 mirror.progress.apply(Input::List);
             }
-            files.into_iter().for_each(|file| mirror.request_content(file));
+            files.into_iter().for_each(|file| fetcher.request_content(file));
             Ok(())
         });
         Ok(())
@@ -420,16 +420,6 @@ impl Mirror {
             |_| Ok(()),
         )?;
         Ok(rows.into_iter().map(|(path, ())| path).collect())
-    }
-
-    fn request_content(&self, file: RemoteFile) {
-        // Nobody receives it while the node stops.
-        let _ = self.context.accesses.send(FileAccess::Wanted(
-            file.association,
-            file.remote,
-            file.row.version,
-            None,
-        ));
     }
 
     /// Returns true if an object may have an outside change that no file has yet.

@@ -251,6 +251,7 @@ mod tests {
             size: 0,
             listing: 0,
             etag: "old".to_owned(),
+            modified_s: None,
         };
         Expectation {
             known: Some(known),

@@ -291,6 +291,7 @@ impl Mirror {
             size: found.size,
             listing: self.progress.listing,
             etag: found.etag.clone(),
+            modified_s: None,
         };
         self.missing.repeat(&transfer.path, Doubt::Nothing);
         self.put_object(&transfer.path, &object)

@@ -1,4 +1,4 @@
-//! Lets flows keep the versions that they owe, in the change that replaces them.
+//! Lets flows and bucket mirrors keep the versions that they owe, in the change that replaces them.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -43,11 +43,15 @@ pub(super) fn claim(
     file: LeavingFile<'_>,
     claims: &ChangeClaims,
 ) -> Claim {
-    let Some(claimant) = signal.claimant.get() else {
-        return Claim::default();
-    };
-    let (claim, rows) = claimant.claim(view, association, file, !claims.lacks_room);
-    claims.rows.borrow_mut().extend(rows);
+    let flows = signal.claimant.get().map(|flows| &**flows);
+    let mirrors = signal.bucket_guard.get().map(|guard| &**guard as &dyn Claimant);
+    let mut claim = Claim::default();
+    for claimant in flows.into_iter().chain(mirrors) {
+        let (own, rows) = claimant.claim(view, association, file, !claims.lacks_room);
+        claims.rows.borrow_mut().extend(rows);
+        claim.held_as.extend(own.held_as);
+        claim.spare = claim.spare.or(own.spare);
+    }
     if claims.spare.get().is_none() || claim.spare == Some(Spare::Superseded) {
         claims.spare.set(claim.spare);
     }
