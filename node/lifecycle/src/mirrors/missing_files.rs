@@ -56,6 +56,8 @@ pub(super) struct MissingFile {
     pub first_event: u64,
     /// Sequence of the last one. Markers wait for earlier files.
     pub last_event: u64,
+    /// Version that this event has told; 0 if there was none.
+    pub version: u64,
     /// True if the target has refused the last change of the object.
     #[serde(skip)]
     pub is_refused: bool,

@@ -110,6 +110,7 @@ impl Mirror {
                 bytes,
                 first_event: event.sequence,
                 last_event: event.sequence,
+                version: event.version,
                 ..MissingFile::default()
             };
             self.add_missing(&path, change)?;

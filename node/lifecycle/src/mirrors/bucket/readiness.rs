@@ -63,8 +63,13 @@ impl BucketState {
         if !(is_marker(path, row.size) && BucketRule::MarkerLast.applies()) {
             return Ok(false);
         }
-        // A comparison finds files without events. It cannot continue if too many markers wait for it.
-        if !mirror.progress.is_compared() && mirror.missing.deferred_count() < DEFERRED_MAX_COUNT / 2 {
+        // A marker that was just written again may follow files whose events are unread.
+        let is_unread = ![0, row.version].contains(&pending.version)
+            && mirror.progress.cursor < mirror.context.events.last(mirror.key.association)?;
+        // A comparison finds files without events. Neither continues if too many markers wait for it.
+        if (is_unread || !mirror.progress.is_compared())
+            && mirror.missing.deferred_count() < DEFERRED_MAX_COUNT / 2
+        {
             mirror.missing.defer(path, now + COMPARISON_POLL);
             return Ok(true);
         }
