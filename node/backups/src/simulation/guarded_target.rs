@@ -42,6 +42,8 @@ pub(super) struct GuardedState {
     pub(super) hides_changes: bool,
     /// True if no listing lags behind the objects.
     pub(super) has_consistent_listings: bool,
+    /// True if all pages of a listing show the time of the first one, as at MinIO.
+    pub(super) prepares_listings: bool,
     /// Addresses and contents that the node has written, in their order.
     pub(super) arrivals: Vec<(String, Bytes)>,
     /// Requests that are on their way although the node has stopped waiting.
@@ -195,21 +197,26 @@ impl MemoryTarget {
         }
     }
 
-    /// Returns the objects of a directory after a key, and the key after which more follow.
-    async fn page_after(
+    /// Returns the objects of a directory after a key, and the position from which more follow.
+    async fn page_at(
         &self,
         directory: &Path,
-        after: &str,
-    ) -> Result<(ListedPage, Option<String>), TargetError> {
+        position: ListPosition,
+    ) -> Result<(ListedPage, Option<ListPosition>), TargetError> {
         let address = self.address(directory);
         let list = |state: &mut BucketState, fault| {
-            let keys = state
-                .below(&address)
-                .map(|(key, object)| (join(&[directory.as_ref(), key]), object));
-            let keys = keys.filter(|(key, _)| key.as_str() > after).take(PAGE_COUNT);
-            let mut objects =
-                Vec::from_iter(keys.map(|(key, object)| self.describe(Path::parse(key).unwrap(), object)));
-            let next = objects.get(PAGE_COUNT - 1).map(|last| last.location.to_string());
+            let mut objects = position.prepared.unwrap_or_else(|| {
+                let keys = state
+                    .below(&address)
+                    .map(|(key, object)| (join(&[directory.as_ref(), key]), object));
+                let keys = keys.filter(|(key, _)| *key > position.after);
+                Vec::from_iter(keys.map(|(key, object)| self.describe(Path::parse(key).unwrap(), object)))
+            });
+            let rest = objects.split_off(objects.len().min(PAGE_COUNT));
+            let next = objects.get(PAGE_COUNT - 1).map(|last| ListPosition {
+                after: last.location.to_string(),
+                prepared: state.guarded.prepares_listings.then_some(rest),
+            });
             // The index of the store lags behind its objects.
             objects.pop_if(|_| fault == Fault::Incomplete && !state.guarded.has_consistent_listings);
             let text = Vec::from_iter(objects.iter().map(|object| object.location.as_ref())).join(" ");
@@ -228,6 +235,14 @@ impl MemoryTarget {
         self.buckets.delay_page().await;
         Ok(page)
     }
+}
+
+/// Place in a listing.
+#[derive(Default)]
+struct ListPosition {
+    after: String,
+    /// The objects of all later pages, if the store has prepared them.
+    prepared: Option<Vec<ObjectMeta>>,
 }
 
 #[async_trait]
@@ -272,11 +287,11 @@ impl GuardedBucket for MemoryTarget {
 
     fn list(&self, directory: &Path) -> BoxStream<'static, Result<ListedPage, TargetError>> {
         let (target, directory) = (self.clone(), directory.clone());
-        let pages = stream::try_unfold(Some(String::new()), move |after| {
+        let pages = stream::try_unfold(Some(ListPosition::default()), move |position| {
             let (target, directory) = (target.clone(), directory.clone());
             async move {
-                let Some(after) = after else { return Ok(None) };
-                target.page_after(&directory, &after).await.map(Some)
+                let Some(position) = position else { return Ok(None) };
+                target.page_at(&directory, position).await.map(Some)
             }
         });
         pages.boxed()

@@ -15,7 +15,7 @@ pub enum BucketRule {
     RecordUnanswered,
     /// The mode ends only when all files are back on the disk.
     FetchBack,
-    /// A page of a listing does not count for a key that the mirror has changed since its request.
+    /// A listing does not count for a key that the mirror has changed since its first request.
     DistrustOldPages,
     /// Removals wait if the bucket lacks the identity object of the mirror.
     DistrustEmptyBucket,

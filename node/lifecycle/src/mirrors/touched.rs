@@ -1,25 +1,28 @@
-//! Paths whose objects a mirror has changed, for which a page of a listing may be outdated. Pure.
+//! Paths whose objects a mirror has changed, for which a running listing may be outdated. Pure.
+//!
+//! That holds for all its pages, because MinIO prepares them when the first one is requested.
 
 use std::collections::HashSet;
+use std::hash::BuildHasher as _;
 
 /// Changes of the rows of objects.
 #[derive(Default)]
 pub(super) struct TouchedPaths {
     /// Number of all changes.
     pub count: u64,
-    /// Paths since the last page was requested; `None` unless a refresh runs.
-    paths: Option<HashSet<String>>,
+    /// Hashes of the paths since the refresh began; `None` unless one runs. A collision costs a request.
+    paths: Option<HashSet<u64>>,
 }
 
 impl TouchedPaths {
     pub(super) fn note(&mut self, path: &str) {
         self.count += 1;
         if let Some(paths) = &mut self.paths {
-            paths.insert(path.to_owned());
+            paths.insert(paths.hasher().hash_one(path));
         }
     }
 
-    /// Remembers the paths that change from now on, and forgets earlier ones.
+    /// Remembers the paths that change from now on.
     pub(super) fn watch(&mut self) {
         self.paths = Some(HashSet::new());
     }
@@ -33,6 +36,8 @@ impl TouchedPaths {
     }
 
     pub(super) fn contains(&self, path: &str) -> bool {
-        self.paths.as_ref().is_some_and(|paths| paths.contains(path))
+        self.paths
+            .as_ref()
+            .is_some_and(|paths| paths.contains(&paths.hasher().hash_one(path)))
     }
 }

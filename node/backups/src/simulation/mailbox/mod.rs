@@ -26,8 +26,9 @@ fn play(seed: u64) {
 }
 
 #[test]
-fn the_first_seeds_deliver_each_file_once() {
-    play_all(0..3, play);
+fn some_seeds_deliver_each_file_once() {
+    // With the last two, an old page shows a deleted object, and a waiting marker is written again.
+    play_all([0, 1, 28, 494].into_iter(), play);
 }
 
 #[test]

@@ -125,12 +125,14 @@ impl Scenario {
     async fn set_up(&mut self, node: &Node) {
         let conditions = [Conditions::All, Conditions::OfUploads, Conditions::Ignored][self.index_below(3)];
         let has_unique_tags = self.random.one_in(3);
+        let prepares_listings = self.random.one_in(2);
         self.trace.add(format_args!(
-            "conditions: {conditions:?}, unique tags: {has_unique_tags}"
+            "conditions: {conditions:?}, unique tags: {has_unique_tags}, prepared: {prepares_listings}"
         ));
         self.buckets.state().guarded.conditions = conditions;
         self.buckets.state().guarded.has_unique_tags = has_unique_tags;
         self.buckets.state().guarded.has_consistent_listings = true;
+        self.buckets.state().guarded.prepares_listings = prepares_listings;
         self.write_outside("/m/old/deep/uncached", "invoice".into());
         attach(node, Some(2)).await;
         node.upload("/m/old/deep/cached", &"video".into(), None, BIN)

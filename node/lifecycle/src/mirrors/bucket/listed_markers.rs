@@ -53,16 +53,6 @@ impl ListedMarkers {
         }
     }
 
-    /// Forgets the markers that the mirror has changed since their page. Precedes each page request.
-    pub(super) fn drop_outdated(&mut self, mirror: &Mirror) {
-        self.markers.retain(|marker| {
-            let path = mirror.files.path_of(marker.location.as_ref()).unwrap_or_default();
-            !mirror
-                .touched
-                .contains(mirror.files.below(&path).unwrap_or_default())
-        });
-    }
-
     /// Notes the objects of the next page, in the order of their keys.
     pub(super) fn note_page(&mut self, objects: &[ObjectMeta]) {
         let [_, present] = std::mem::take(&mut self.last_keys);
@@ -104,7 +94,8 @@ impl ListedMarkers {
 
     /// Returns the markers in reverse order; `None` while other objects of the listing await their files.
     ///
-    /// Leaves out a marker if that may take long for an object of its directory. A later refresh finds it again.
+    /// Leaves out a marker if that may take long for an object of its directory, or if the mirror has changed it
+    /// meanwhile. A later refresh finds it again.
     pub(super) fn release(&mut self, mirror: &Mirror) -> Option<Vec<ObjectMeta>> {
         let Stage::Waiting(listed_ms) = self.stage else {
             return None;
@@ -123,9 +114,14 @@ impl ListedMarkers {
         let mut markers = std::mem::take(&mut self.markers);
         markers.retain(|marker| {
             let own = marker.location.as_ref();
-            !delayed
-                .iter()
-                .any(|key| key != own && key.starts_with(reach_of(own)))
+            let path = mirror.files.path_of(own).unwrap_or_default();
+            let is_outdated = mirror
+                .touched
+                .contains(mirror.files.below(&path).unwrap_or_default());
+            !is_outdated
+                && !delayed
+                    .iter()
+                    .any(|key| key != own && key.starts_with(reach_of(own)))
         });
         // An empty file may be what a named marker of the same second announces.
         markers

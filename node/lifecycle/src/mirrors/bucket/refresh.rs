@@ -208,8 +208,6 @@ impl BucketState {
         if refresh.top.is_some() || !refresh.page.objects.is_empty() || !refresh.page.directories.is_empty() {
             self.compare_page(mirror, bucket, refresh)?;
         } else if let Some(pages) = refresh.pages.take() {
-            refresh.markers.drop_outdated(mirror);
-            mirror.touched.watch();
             let page = answer_of(self.refresh.page_timeout, pages.into_future());
             mirror.spawn_in_bucket(page, move |state, mirror, answer| {
                 refresh.slowest = refresh.slowest.max(clock::monotonic() - now);
