@@ -302,12 +302,13 @@ impl ActivityWriter {
         written.is_ok()
     }
 
-    /// Returns the time of the oldest activity that waits for a log of this node.
+    /// Returns the time of the oldest activity for whose loss the next start would report a gap.
     fn unstored_since_ms(&self) -> Option<i64> {
         let queues = self.queues.borrow();
-        let own = queues
-            .iter()
-            .filter(|(association, _)| self.remote_home(**association).is_none());
+        let event_log = self.shard.store.event_log();
+        let own = queues.iter().filter(|(association, _)| {
+            self.remote_home(**association).is_none() || event_log.is_closed(**association)
+        });
         let times = own.flat_map(|(_, queue)| {
             queue
                 .batches
