@@ -478,3 +478,20 @@ fn a_read_contains_no_bytes_of_an_earlier_one() {
         }
     }
 }
+
+#[test]
+fn a_status_begins_with_the_words_of_openssh() {
+    let server = server();
+    let mut sftp = Sftp::start(&server);
+    sftp.put("/f", b"1");
+    // REMOVE, RMDIR and READLINK.
+    for (kind, path, words) in [
+        (13, "/missing", "No such file: "),
+        (15, "/", "Failure: "),
+        (19, "/f", "Operation unsupported: "),
+    ] {
+        let (_, reply) = sftp.ask(kind, |out| put_string(out, path.as_bytes()));
+        let text = String::from_utf8_lossy(&reply[8..]);
+        assert!(text.starts_with(words), "{text}");
+    }
+}

@@ -49,6 +49,21 @@ pub(crate) enum StatusCode {
     Unsupported = 8,
 }
 
+impl StatusCode {
+    /// Returns the words of OpenSSH, by which programs recognise a status.
+    fn words(self) -> &'static str {
+        match self {
+            Self::Ok => "Success",
+            Self::Eof => "End of file",
+            Self::NoSuchFile => "No such file",
+            Self::PermissionDenied => "Permission denied",
+            Self::Failure => "Failure",
+            Self::BadMessage => "Bad message",
+            Self::Unsupported => "Operation unsupported",
+        }
+    }
+}
+
 /// Status and text of a failed request.
 #[derive(Debug)]
 pub(crate) struct StatusError {
@@ -122,9 +137,13 @@ impl SftpReply {
         reply.done()
     }
 
-    /// Returns a STATUS reply.
+    /// Returns the STATUS reply to a failed request: the usual words, and then the cause.
     #[must_use]
-    pub(crate) fn status(id: u32, code: StatusCode, text: &str) -> Vec<u8> {
+    pub(crate) fn status(id: u32, code: StatusCode, cause: &str) -> Vec<u8> {
+        Self::with_text(id, code, &format!("{}: {cause}", code.words()))
+    }
+
+    fn with_text(id: u32, code: StatusCode, text: &str) -> Vec<u8> {
         let mut reply = Self::new(101, id);
         put_u32(&mut reply.0, code as u32);
         put_string(&mut reply.0, text.as_bytes());
@@ -135,13 +154,13 @@ impl SftpReply {
     /// Returns the reply to a successful request without a result.
     #[must_use]
     pub(crate) fn ok(id: u32) -> Vec<u8> {
-        Self::status(id, StatusCode::Ok, "done")
+        Self::with_text(id, StatusCode::Ok, StatusCode::Ok.words())
     }
 
     /// Returns the reply at the end of a file or directory.
     #[must_use]
     pub(crate) fn eof(id: u32) -> Vec<u8> {
-        Self::status(id, StatusCode::Eof, "that was all")
+        Self::with_text(id, StatusCode::Eof, StatusCode::Eof.words())
     }
 
     /// Returns a HANDLE reply.
