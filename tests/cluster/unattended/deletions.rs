@@ -6,9 +6,10 @@ use std::os::unix::net::UnixListener;
 use filegrid_harness::Server;
 use serde_json::json;
 
-use super::{Machine, delete, local_paths, log_in_as, write_all};
+use super::{MIN_AGE, Machine, delete, local_paths, log_in_as, while_changing, write_all};
 
 #[test]
+#[ignore = "slow"]
 fn a_push_deletes_only_after_all_files_have_arrived() {
     let server = Server::start();
     server.put("/old/monday", b"1");
@@ -19,20 +20,21 @@ fn a_push_deletes_only_after_all_files_have_arrived() {
         json!({"AccessRights": "RW", "DeniedNames": ["*.exe"]}),
     );
     write_all(&machine.source, &["a", "tuesday.exe"]);
-    let push = || {
+    let push = |young| {
         (
-            machine.push(&["--delete", "--min-age=1h"])["deleted"].take(),
+            while_changing(young, || machine.push(&["--delete", MIN_AGE]))["deleted"].take(),
             server.get("/old/monday").status,
         )
     };
-    assert_eq!(push(), (json!(false), 200));
+    let tuesday = machine.source.join("tuesday");
+    assert_eq!(push(None), (json!(false), 200));
     fs::remove_file(machine.source.join("tuesday.exe")).unwrap();
-    fs::write(machine.source.join("tuesday"), "half").unwrap();
-    assert_eq!(push(), (json!(false), 200));
+    fs::write(&tuesday, "half").unwrap();
+    assert_eq!(push(Some(tuesday.as_path())), (json!(false), 200));
     // No run can send a socket, so nothing waits for it.
     let _socket = UnixListener::bind(machine.source.join("socket")).unwrap();
     write_all(&machine.source, &["tuesday"]);
-    assert_eq!(push(), (json!(true), 404));
+    assert_eq!(push(None), (json!(true), 404));
 }
 
 #[test]

@@ -1,16 +1,18 @@
-//! Tests of `--marker` and `--min-age`.
-
-use std::fs;
+//! Tests of `--marker`, `--min-age` and the order of files.
 
 use filegrid_harness::{Server, process};
 use serde_json::json;
 
 use super::proxy::{Proxy, Request};
-use super::{Machine, TIME_MS, assert_left_out, count, local_paths, log_in_as, uploads, write, write_all};
+use super::{
+    MIN_AGE, Machine, TIME_MS, assert_left_out, count, local_paths, log_in_as, uploads, while_changing,
+    write, write_all,
+};
 
 const MARKER: &str = "--marker={stem}.done";
 
 #[test]
+#[ignore = "slow"]
 fn a_marker_follows_its_files_and_waits_for_those_that_are_young_or_fail() {
     let server = Server::start();
     let mut machine = Machine::new(&server);
@@ -20,15 +22,16 @@ fn a_marker_follows_its_files_and_waits_for_those_that_are_young_or_fail() {
         json!({"AccessRights": "RW", "DeniedNames": ["*.exe"]}),
     );
     write_all(&machine.source, &["a.done", "a.pdf", "b.done", "c.done", "c.exe"]);
-    fs::write(machine.source.join("b.pdf"), "half").unwrap();
-    let options = ["--move", MARKER, "--min-age=1h"];
-    let first = machine.push(&options);
+    // Like the part of `rsync --partial`, it has an old modification time.
+    write(&machine.source, "b.pdf", b"half", 0);
+    let options = ["--move", MARKER, MIN_AGE];
+    let first = while_changing(Some(&machine.source.join("b.pdf")), || machine.push(&options));
     assert_left_out(&first, "/c.exe", "name");
     assert_eq!(count(&first, "postponed"), 3);
     assert_eq!(uploads(&server), ["a.pdf", "a.done"]);
 
     write_all(&machine.source, &["b.pdf"]);
-    machine.push(&options);
+    while_changing(None, || machine.push(&options));
     assert_eq!(uploads(&server)[2..], ["b.pdf", "b.done"]);
     assert_eq!(local_paths(&machine.source), ["/c.done", "/c.exe"]);
 }
@@ -74,4 +77,16 @@ fn a_pull_fetches_markers_last_too() {
         Vec::from_iter(fetched.map(|line| line["path"].clone())),
         ["/a.pdf", "/a.done"]
     );
+}
+
+#[test]
+fn one_connection_keeps_the_order_of_small_and_large_files() {
+    let server = Server::start();
+    let machine = Machine::new(&server);
+    let names = ["0", "1", "2", "3", "4"];
+    for (name, size) in names.into_iter().zip([500, 300_000].into_iter().cycle()) {
+        write(&machine.source, name, &vec![0; size], TIME_MS);
+    }
+    machine.push(&["--connections=1"]);
+    assert_eq!(uploads(&server), names);
 }

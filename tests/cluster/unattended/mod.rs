@@ -9,7 +9,11 @@ mod network;
 mod output;
 mod proxy;
 
+use std::fs;
 use std::path::Path;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread;
+use std::time::Duration;
 
 use filegrid_harness::Server;
 use serde_json::{Value, json};
@@ -18,6 +22,7 @@ use super::transfers::{Machine, count, local_tree, write};
 
 const MIB: usize = 1 << 20;
 const TIME_MS: i64 = 1_700_000_000_000;
+const MIN_AGE: &str = "--min-age=4s";
 /// Arguments of a push that moves its files.
 const MOVE: [&str; 4] = ["push", "source", "/old", "--move"];
 
@@ -26,6 +31,26 @@ fn write_all(root: &Path, names: &[&str]) {
     names
         .iter()
         .for_each(|name| write(root, name, name.as_bytes(), TIME_MS));
+}
+
+/// Lets all files become older than [`MIN_AGE`], and runs `work` while one file keeps changing.
+///
+/// No program can backdate a change time, so the test has to wait.
+#[allow(clippy::disallowed_methods, reason = "a test's thread may sleep")]
+fn while_changing<T>(young: Option<&Path>, work: impl FnOnce() -> T) -> T {
+    let (end, ended) = mpsc::channel::<()>();
+    thread::scope(|scope| {
+        if let Some(path) = young {
+            scope.spawn(move || {
+                while ended.recv_timeout(Duration::from_millis(50)) == Err(RecvTimeoutError::Timeout) {
+                    fs::set_permissions(path, fs::metadata(path).unwrap().permissions()).unwrap();
+                }
+            });
+        }
+        let _end = end;
+        thread::sleep(Duration::from_millis(4100));
+        work()
+    })
 }
 
 /// Returns the paths below a local directory, with those of hidden files.

@@ -29,7 +29,7 @@ pub struct TransferOptions {
     /// Skip paths that match, such as '*.tmp' or '/logs/**'; can be repeated.
     #[arg(long = "exclude", value_name = "PATTERN")]
     pub(crate) excludes: Vec<String>,
-    /// Leave files that were modified within this time for a later run, such as 30s, 5m, 2h or 1d.
+    /// Leave files that have changed within this time for a later run, such as 30s, 5m, 2h or 1d.
     #[arg(long, value_name = "AGE", value_parser = parse_age)]
     min_age: Option<Duration>,
     /// Transfer a marker only after the files that it announces. With '.done', a.csv.done announces a.csv.
@@ -63,9 +63,9 @@ impl TransferOptions {
     }
 
     /// Returns true if `--min-age` leaves a file for a later run.
-    pub(crate) fn is_young(&self, modified_ms: i64) -> bool {
+    pub(crate) fn is_young(&self, changed_ms: i64) -> bool {
         self.min_age.is_some_and(|min| {
-            let age_ms = now_ms().saturating_sub(modified_ms);
+            let age_ms = now_ms().saturating_sub(changed_ms);
             age_ms > -CLOCK_SKEW_MAX_MS && Duration::from_millis(age_ms.try_into().unwrap_or(0)) < min
         })
     }

@@ -57,9 +57,11 @@ impl Push<'_> {
             })
         };
         let known = known.filter(|known| known.looks_like(state.size, state.modified_ms()));
-        // The change time bounds a modification time that lies in the future.
-        let changed_ms = metadata.ctime().saturating_add(1).saturating_mul(1000);
-        let is_young = self.options.is_young(state.modified_ms().min(changed_ms));
+        // Copiers such as `rsync --partial` backdate the modification time of a part.
+        let changed_ms = metadata.ctime().saturating_mul(1000);
+        let is_young = self
+            .options
+            .is_young(changed_ms.saturating_add(metadata.ctime_nsec() / 1_000_000));
         // Without the checksum, a file that looks equal can be neither removed nor sent again.
         if known.map_or(is_young, |known| moves && (is_young || known.checksum.is_empty())) {
             self.postpone(path, state.size);
@@ -81,13 +83,15 @@ impl Push<'_> {
         } else if state.size < LARGE_MIN_BYTES {
             read_small(&opened, &state, content)?;
             form.add(path.clone(), state, content);
-        // A resumable upload cannot have a time before 1970.
-        } else if state.size < PART_MIN_BYTES || state.modified_ms() < 0 {
-            self.send_large(&describe(true)?, &opened)?;
         } else {
-            // The upload may take hours, so the small files must not wait for it.
+            // Earlier files must not be overtaken, nor wait for an upload of hours.
             self.send(form)?;
-            ResumableUpload::open(self, &describe(moves)?, &opened, &metadata)?.send()?;
+            // A resumable upload cannot have a time before 1970.
+            if state.size < PART_MIN_BYTES || state.modified_ms() < 0 {
+                self.send_large(&describe(true)?, &opened)?;
+            } else {
+                ResumableUpload::open(self, &describe(moves)?, &opened, &metadata)?.send()?;
+            }
         }
         if moves && self.options.is_dry_run {
             self.note_removed(path, state.size);
