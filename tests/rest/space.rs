@@ -90,3 +90,30 @@ fn no_upload_is_confirmed_after_the_logs_were_removed() {
     assert!(!reply.starts_with(b"HTTP/1.1 200"));
     assert!(!server.wait_for_end().success());
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_full_disk_gets_the_space_of_one_camera_in_twelve() {
+    let mut server = Server::start_with(&SETTINGS);
+    let bytes = random_bytes(100_000, 1);
+    let names: Vec<_> = (0..12 * 250)
+        .map(|number| format!("{}/{number}", number % 12))
+        .collect();
+    for round in names.chunks(12) {
+        let files = Vec::from_iter(round.iter().map(|name| ("f", name.as_str(), &bytes[..])));
+        assert_eq!(server.upload(&files, None).status, 200);
+    }
+    let before = segment_count(&server);
+    server.call("/api/delete", json!({"Filelist": ["/0"]}));
+    server.empty_bin();
+    make_space_short(&mut server);
+    poll(|| server.log().matches("compacted a segment").count() >= 30);
+    poll(|| segment_count(&server) < before);
+    assert!(
+        names
+            .iter()
+            .skip(1)
+            .step_by(12)
+            .all(|name| server.get(&format!("/{name}")).body == bytes)
+    );
+}

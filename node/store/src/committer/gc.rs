@@ -31,6 +31,8 @@ const REMOVING_MAX: Duration = Duration::from_millis(200);
 /// Overwrites produce garbage faster than one segment per second.
 const COMPACTED_MAX_COUNT: usize = 32;
 /// Divisor for the part of a segment that must be garbage for a compaction while space is short.
+///
+/// While uploads are refused or wait, any gain is worth its copies.
 const GAIN_MIN_PART: u64 = 8;
 /// Purge steps of one run. Clients' changes are committed in between.
 const PURGE_STEPS_MAX_COUNT: usize = 8;
@@ -65,14 +67,6 @@ pub async fn collect_garbage(committer: &Rc<Committer>, run: u64) -> Result<(), 
         }
         done => done,
     }
-}
-
-/// Returns the garbage from which a segment of `bytes` is compacted while space is short.
-fn gain_min_bytes(bytes: u64) -> u64 {
-    // Copies leave padding and the end of their segment unused, so a smaller gain would repeat for ever.
-    (bytes / GAIN_MIN_PART)
-        .max(2 * BATCH_TARGET_BYTES as u64)
-        .min(bytes / 2)
 }
 
 impl Committer {
@@ -191,6 +185,17 @@ impl Committer {
         all > 2 * self.live.borrow().values().sum::<u64>()
     }
 
+    /// Returns the garbage from which a segment of `bytes` is compacted while space is short.
+    fn gain_min_bytes(&self, bytes: u64) -> u64 {
+        let worthwhile_bytes = if self.space.is_low.get() {
+            0
+        } else {
+            bytes / GAIN_MIN_PART
+        };
+        // Copies leave padding and the end of their segment unused, so a smaller gain would repeat for ever.
+        worthwhile_bytes.max(2 * BATCH_TARGET_BYTES as u64).min(bytes / 2)
+    }
+
     /// Returns the live bytes below which a segment is compacted: half of it, or most if space is short.
     fn live_max_bytes(&self, segment: &SegmentInfo) -> u64 {
         let bytes = u64::from(segment.bytes);
@@ -198,7 +203,7 @@ impl Committer {
         if !self.log.is_space_short() || self.log.ready_bytes() < 2 * bytes {
             return bytes / 2;
         }
-        bytes - gain_min_bytes(bytes)
+        bytes - self.gain_min_bytes(bytes)
     }
 
     /// Returns the segments that can be recycled, and the one that compaction should empty.
@@ -214,7 +219,7 @@ impl Committer {
         self.log.each_sealed(&mut |segment| {
             let bytes = live.get(&segment.segment).copied().unwrap_or(0);
             let gain = u64::from(segment.bytes).saturating_sub(bytes);
-            if gain > gain_min_bytes(segment.bytes.into())
+            if gain > self.gain_min_bytes(segment.bytes.into())
                 && segment.generation < applied
                 && (bytes == 0 || !compacted.contains(&segment.generation))
                 && self.shipping.has(self.log.last_sequence(&segment))

@@ -23,7 +23,9 @@ pub(super) struct SpaceState {
 impl Committer {
     /// Refuses uploads while `low` is true: the disk is below its low-water mark.
     pub fn set_low_on_space(&self, low: bool) {
-        self.space.is_low.set(low);
+        if self.space.is_low.replace(low) != low {
+            self.recheck_segments.set(true);
+        }
     }
 
     /// Makes uploads wait while space is low, where they would be refused. Each call lets them check again.
