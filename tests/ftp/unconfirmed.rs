@@ -169,3 +169,35 @@ fn unconfirmed_uploads_displace_no_deleted_file() {
     server.put("/new", &[3; 4000]);
     assert_eq!(binned(&server), ["/deleted"]);
 }
+
+#[test]
+fn close_notify_confirms_an_upload_only_for_an_account_that_trusts_it() {
+    let server = server();
+    let id = account(&server, "camera", "/", "RW");
+    let begin = || {
+        let mut ftp = Ftp::connect(&server);
+        ftp.secure(&server);
+        assert!(ftp.try_login("camera"));
+        let mut data = ftp.begin("STOR report");
+        data.write_all(b"half").unwrap();
+        wait_a_moment();
+        (ftp, data)
+    };
+    server.put("/report", b"yesterday");
+    // Both connections end at once. Each order is the one whose result a pause of this thread cannot change.
+    let (ftp, mut data) = begin();
+    drop(ftp);
+    data.end();
+    poll(|| reports(&server).len() == 1);
+    assert_eq!(server.get("/report").text(), "yesterday");
+
+    let change = json!({"Id": id, "TrustCloseNotify": true});
+    assert_eq!(
+        server.ask(&server.token, "PATCH", "/ftpaccounts", &change).status,
+        200
+    );
+    let (ftp, mut data) = begin();
+    data.end();
+    drop(ftp);
+    poll(|| server.get("/report").text() == "half");
+}

@@ -49,6 +49,10 @@ pub(crate) struct ClientOptions {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     #[serde(skip_serializing_if = "Option::is_none")]
     publish_unconfirmed: Option<bool>,
+    /// Publish such uploads only if they use TLS and end with `close_notify`. "false" ends that.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    trust_close_notify: Option<bool>,
     /// Convert line ends in FTP transfers of type ASCII. "false" ends that.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -65,6 +69,7 @@ impl ClientOptions {
         let options = [
             ("create-parents", self.create_parents),
             ("publish-unconfirmed", self.publish_unconfirmed),
+            ("trust-close-notify", self.trust_close_notify),
             ("convert-ascii", self.convert_ascii),
             ("allow-sha1", self.allow_sha1),
         ];

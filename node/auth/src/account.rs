@@ -48,6 +48,8 @@ pub struct AccountPrincipal {
     pub allow_sha1: bool,
     /// True if FTP transfers in `TYPE A` convert line ends.
     pub convert_ascii: bool,
+    /// True if `close_notify` alone ends an FTPS upload.
+    pub trusts_close_notify: bool,
     /// Restrictions of the account, with the end of an app password. A change of them ends the session.
     pub restrictions: Restrictions,
     /// Address of the client, behind trusted proxies and relays too.
@@ -76,6 +78,7 @@ impl AccountPrincipal {
             create_parents: account.create_parents,
             allow_sha1: account.allow_sha1,
             convert_ascii: account.convert_ascii,
+            trusts_close_notify: account.trust_close_notify != Some(false),
             restrictions: account.restrictions.clone(),
             client,
             app_password: None,

@@ -59,6 +59,7 @@ fn new_account(username: &str, rsa_key: Option<&str>) -> NewAccount {
         create_parents: false,
         allow_sha1: false,
         convert_ascii: false,
+        trust_close_notify: false,
         restrictions: Restrictions::default(),
         created_at: None,
         created_by: None,

@@ -24,6 +24,8 @@ pub(super) struct Abort {
     is_upload: bool,
     /// True if a client that leaves before the reply still means its transfer: `PublishUnconfirmed`.
     may_leave: bool,
+    /// True if it may leave after `close_notify`: `TrustCloseNotify`.
+    pub(super) trusts_close_notify: bool,
     raised_at: Cell<Option<Instant>>,
     /// Earliest time at which the control connection may have ended without QUIT.
     lost_at: Cell<Option<Instant>>,
@@ -47,6 +49,7 @@ impl Abort {
     pub(super) fn new(way: TransferDirection, account: Option<&AccountPrincipal>) -> Self {
         Self {
             may_leave: account.is_some_and(|account| account.publish_unconfirmed),
+            trusts_close_notify: account.is_some_and(|account| account.trusts_close_notify),
             is_upload: matches!(way, TransferDirection::In { .. }),
             ..Self::default()
         }

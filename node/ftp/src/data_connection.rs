@@ -331,10 +331,10 @@ impl DataConnection {
 
     /// Returns how an upload has ended. `failure` is the error of the last read.
     ///
-    /// Plain FTP marks the end of a file by closing the data connection. If a client is killed, both
+    /// FTP marks the end of a file by closing the data connection. If a client is killed or gives up, both
     /// connections end, in any order and some milliseconds apart. So this may wait for `FTP_CLIENT_DEATH_MAX`
-    /// to see if the control connection ends too. Uploads that took less time than that are trusted, and so
-    /// is `close_notify` of TLS. With `PublishUnconfirmed`, only an abort counts against the upload.
+    /// to see if the control connection ends too. Uploads that took less time than that are trusted. With
+    /// `PublishUnconfirmed`, only an abort counts against the upload; `TrustCloseNotify` limits that to TLS.
     pub(super) async fn upload_end(&self, failure: Option<&Error>, abort: &Abort) -> UploadEnd {
         let ended = self.ended.unwrap_or_else(clock::monotonic);
         let arrived = ended.checked_sub(self.end_delay).unwrap_or(ended);
@@ -356,7 +356,7 @@ impl DataConnection {
         }
         let has_notified = self.connection.stream.is_tls() && !self.was_cut_off();
         let is_short = arrived.duration_since(self.started) <= FTP_CLIENT_DEATH_MAX;
-        if abort.survives_loss() || has_notified || is_short {
+        if abort.survives_loss() || (has_notified && abort.trusts_close_notify) || is_short {
             return UploadEnd::Confirmed;
         }
         match control_outlives(abort, arrived, ended).await {

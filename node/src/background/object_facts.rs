@@ -89,6 +89,7 @@ fn of_account(row: &Account) -> Shown {
         "createParents": row.create_parents.then_some(true),
         "allowSha1": row.allow_sha1.then_some(true),
         "convertAscii": row.convert_ascii.then_some(true),
+        "trustCloseNotify": row.trust_close_notify.filter(|trusts| *trusts),
         "expiresAt": restrictions.expires_at,
         "protocols": Some(&restrictions.protocols).filter(|all| !all.is_empty()),
         "allowedNames": Some(&restrictions.allowed_names).filter(|all| !all.is_empty()),

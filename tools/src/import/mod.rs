@@ -453,6 +453,7 @@ impl AccountRules {
                 create_parents: false,
                 allow_sha1: false,
                 convert_ascii: false,
+                trust_close_notify: false,
                 restrictions: Restrictions::default(),
                 created_at: None,
                 created_by: None,

@@ -20,6 +20,7 @@ use filegrid_auth::Principal;
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{Party, Slice};
 use filegrid_base::limits::PATH_MAX_BYTES;
+use filegrid_common::cluster_version::Level;
 use filegrid_common::registry::{
     Access, Account, AccountChange, AccountLogins, Edit, FileRightsChange, Limits, LoginChange, NewAccount,
     ObjectId, Registry, RegistryCommand, RestrictionsChange, Rights, Scopes,
@@ -103,14 +104,18 @@ pub(crate) struct ClientOptionsJson {
     allow_sha1: bool,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     convert_ascii: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    trust_close_notify: bool,
 }
 
 impl ClientOptionsJson {
-    pub(crate) fn of(account: &Account) -> Self {
+    /// Returns the options as the nodes of a cluster version know them.
+    pub(crate) fn of(account: &Account, version: Level) -> Self {
         Self {
             create_parents: account.create_parents,
             allow_sha1: account.allow_sha1,
             convert_ascii: account.convert_ascii,
+            trust_close_notify: account.trust_close_notify.unwrap_or(version >= Level::V0_6),
         }
     }
 }
@@ -488,7 +493,7 @@ fn describe<'a>(registry: &Registry, caller: &Principal, account: &'a Account) -
         limits: &account.limits,
         restrictions: (&account.restrictions).into(),
         logins: (&account.logins).into(),
-        client_options: ClientOptionsJson::of(account),
+        client_options: ClientOptionsJson::of(account, registry.cluster_version()),
         warnings: crate::pattern_warnings::of_account(account),
     }
 }

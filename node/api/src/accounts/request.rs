@@ -52,6 +52,8 @@ pub(crate) struct AccountRequest {
     pub(super) allow_sha1: Option<bool>,
     #[serde(deserialize_with = "body::flag")]
     convert_ascii: Option<bool>,
+    #[serde(deserialize_with = "body::flag")]
+    pub(super) trust_close_notify: Option<bool>,
     #[serde(deserialize_with = "body::number_edit")]
     max_bytes: Edit<u64>,
     #[serde(deserialize_with = "body::number_edit")]
@@ -227,6 +229,7 @@ impl AccountRequest {
             create_parents: change.create_parents.unwrap_or(false),
             allow_sha1: change.allow_sha1.unwrap_or(false),
             convert_ascii: change.convert_ascii.unwrap_or(false),
+            trust_close_notify: change.trust_close_notify.unwrap_or(false),
             created_at: Some(clock::now_ms()),
             created_by: Some(author.name.clone()),
             limits: Limits::default().with(&change.limits),
@@ -298,6 +301,7 @@ impl AccountRequest {
             create_parents: self.create_parents,
             allow_sha1: self.allow_sha1,
             convert_ascii: self.convert_ascii,
+            trust_close_notify: self.trust_close_notify,
             limits: LimitsChange {
                 max_bytes: self.max_bytes,
                 max_files: self.max_files,

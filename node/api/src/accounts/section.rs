@@ -2,6 +2,7 @@
 
 use filegrid_auth::{Scope, is_inside};
 use filegrid_base::error::Error;
+use filegrid_common::cluster_version::Level;
 use filegrid_common::registry::{
     Account, AccountChange, AccountLogins, Edit, LoginChange, NewAccount, ObjectId, Registry,
     RegistryCommand, Row,
@@ -82,7 +83,8 @@ impl Section for AccountSection {
             ..account.logins.clone()
         };
         fields.extend(write_fields(&super::LoginsJson::from(&settings))?);
-        fields.extend(write_fields(&super::ClientOptionsJson::of(account))?);
+        // A tool that compares an old account with its document must find no new field.
+        fields.extend(write_fields(&super::ClientOptionsJson::of(account, Level::BASE))?);
         Ok(fields)
     }
 
@@ -148,6 +150,7 @@ fn draft(context: &SectionContext<'_>, mut object: WantedObject<'_>) -> Result<D
         }
         other => other,
     };
+    let trust_close_notify = request.trust_close_notify;
     let mut account = request.into_new(password_hash.clone(), &context.exchange.author())?;
     limit_to_caller(principal, &mut account)?;
     let guards = CallerGuards::of(&context.api.registrar.current(), principal)?;
@@ -158,7 +161,11 @@ fn draft(context: &SectionContext<'_>, mut object: WantedObject<'_>) -> Result<D
         }
         Some(Row::Account(old)) => {
             guards.keep_inherited(old, &mut account);
-            let change = replacement(old, account, password_hash);
+            let change = AccountChange {
+                // An old account keeps its trust unless the document has the field.
+                trust_close_notify: trust_close_notify.or(old.trust_close_notify.map(|_| false)),
+                ..replacement(old, account, password_hash)
+            };
             check_change((principal, &guards), old, &change)?;
             refuse_redirection(context.caller, (old, &change), &|_| false)?;
             RegistryCommand::UpdateAccount {
@@ -207,6 +214,7 @@ fn replacement(old: &Account, account: NewAccount, password_hash: Edit) -> Accou
         create_parents: Some(account.create_parents),
         allow_sha1: Some(account.allow_sha1),
         convert_ascii: Some(account.convert_ascii),
+        trust_close_notify: None,
         limits: account.limits.into(),
     }
 }

@@ -284,7 +284,7 @@ fn describe<'a>(registry: &Registry, account: &'a Account) -> AccountJson<'a> {
         limits: (&account.limits).into(),
         restrictions: (&account.restrictions).into(),
         logins: (&account.logins).into(),
-        client_options: ClientOptionsJson::of(account),
+        client_options: ClientOptionsJson::of(account, registry.cluster_version()),
         warnings: crate::pattern_warnings::of_account(account),
         usage: None,
         created_at: account.created_at,

@@ -449,6 +449,13 @@ fn differing_fields(section: &dyn Section, old: &Row, new: &Row) -> Result<Vec<S
     {
         names.push("enabled".to_owned());
     }
+    // The description of an old account leaves out its trust.
+    if let (Row::Account(old), Row::Account(new)) = (old, new)
+        && old.trust_close_notify.is_none()
+        && new.trust_close_notify == Some(false)
+    {
+        names.push("trustCloseNotify".to_owned());
+    }
     let has_new_creator = match (old, new) {
         (Row::Webhook(old), Row::Webhook(new)) => old.created_by != new.created_by,
         (Row::Resource(old), Row::Resource(new)) => old.created_by != new.created_by,

@@ -244,6 +244,7 @@ impl<'a> People<'a> {
             create_parents: false,
             allow_sha1: false,
             convert_ascii: false,
+            trust_close_notify: false,
             restrictions: Restrictions::default(),
             created_at: Some(clock::now_ms()),
             created_by: Some(self.provider.created_by.clone()),

@@ -10,6 +10,7 @@ import { activitySections } from "./account_activity.js";
 import { folderParts } from "./folder_control.js";
 import { appPasswordsSection, invitationFact, invite, inviteAction, withdrawAction } from "./account_logins.js";
 import { optionSettings, roleOf, roleSetting, withRole } from "./account_roles.js";
+import { hasVersion } from "./cluster_version.js";
 import { DESCRIPTION, LIMITS, PATTERNS, expiryStateOf } from "./common_settings.js";
 import { folderRightsSettings, withRootRights } from "./folders.js";
 import { wordsOf } from "./resource_words.js";
@@ -128,6 +129,11 @@ const say = wordsOf("accounts", {
     "For devices that hang up right after a file. A cut-off file may then count as complete.",
     "Für Geräte, die nach einer Datei sofort trennen. Eine abgebrochene Datei kann dann als vollständig gelten.",
   ],
+  trustCloseNotify: ["Accept FTPS uploads without confirmation", "FTPS-Uploads ohne Bestätigung annehmen"],
+  trustCloseNotifyHint: [
+    "The same, but only for encrypted uploads that end in order. Some programs also end so when they give up.",
+    "Dasselbe, aber nur für verschlüsselte Uploads mit geordnetem Ende. So enden manche Programme auch beim Abbruch.",
+  ],
   stored: ["Stored", "Gespeichert"],
   entryCount: ["{count} item|{count} items", "{count} Eintrag|{count} Einträge"],
   secondFactor: ["Second factor", "Zweiter Faktor"],
@@ -159,6 +165,8 @@ const say = wordsOf("accounts", {
 
 const PASSWORD_MIN_LENGTH = 8;
 const PROTOCOLS = ["sftp", "ftps", "ftp", "webdav", "http"];
+/** @type {ReturnType<typeof optionSettings>[number]} */
+const TRUST_CLOSE_NOTIFY = { name: "trustCloseNotify", type: "flag", fold: "clients" };
 
 /**
  * Returns the time at which an account expires, in Unix milliseconds.
@@ -310,6 +318,7 @@ export const ACCOUNTS = {
     ...LIMITS,
     { name: "createParents", type: "flag", fold: "clients" },
     { name: "publishUnconfirmed", type: "flag", fold: "clients" },
+    ...(hasVersion(clusterVersion, "0.6") ? [TRUST_CLOSE_NOTIFY] : []),
     { name: "convertAscii", type: "flag", fold: "clients" },
     { name: "allowSha1", type: "flag", fold: "clients" },
     ...accountScopesSetting(site, account),

@@ -78,6 +78,11 @@ pub struct Account {
     /// FTP transfers in `TYPE A` convert line ends.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub convert_ascii: bool,
+    /// Publishes FTPS uploads that end with `close_notify`, whatever their control connection does.
+    ///
+    /// Clients also send it when they give up. `None` in accounts from before the cluster version 0.6, which trust it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trust_close_notify: Option<bool>,
     /// Time of the creation in Unix milliseconds; `None` in rows that are older than this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub created_at: Option<i64>,

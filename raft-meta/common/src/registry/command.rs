@@ -453,6 +453,9 @@ pub struct NewAccount {
     /// See [`Account::convert_ascii`](super::Account::convert_ascii).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub convert_ascii: bool,
+    /// See [`Account::trust_close_notify`](super::Account::trust_close_notify).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub trust_close_notify: bool,
     /// Present time in Unix milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub created_at: Option<i64>,
@@ -526,6 +529,9 @@ pub struct AccountChange {
     /// See [`Account::convert_ascii`](super::Account::convert_ascii).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub convert_ascii: Option<bool>,
+    /// See [`Account::trust_close_notify`](super::Account::trust_close_notify).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trust_close_notify: Option<bool>,
     /// New limits.
     #[serde(default, skip_serializing_if = "is_default")]
     pub limits: LimitsChange,

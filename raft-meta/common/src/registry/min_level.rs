@@ -199,6 +199,7 @@ fn of_account(account: &NewAccount) -> Level {
         create_parents => if_set(create_parents, Level::V0_4),
         allow_sha1 => if_set(allow_sha1, Level::V0_4),
         convert_ascii => if_set(convert_ascii, Level::V0_4),
+        trust_close_notify => if_set(trust_close_notify, Level::V0_6),
         access => of_access(*access),
         rsa_key => rsa_key.as_deref().map_or(ANY, of_ssh_keys),
         limits => of_limits(limits),
@@ -215,6 +216,7 @@ fn of_account_change(change: &AccountChange) -> Level {
         create_parents => if_turned_on(*create_parents, Level::V0_4),
         allow_sha1 => if_turned_on(*allow_sha1, Level::V0_4),
         convert_ascii => if_turned_on(*convert_ascii, Level::V0_4),
+        trust_close_notify => if_set(trust_close_notify, Level::V0_6),
         access => access.map_or(ANY, of_access),
         rsa_key => match rsa_key {
             Edit::Set(keys) => of_ssh_keys(keys),

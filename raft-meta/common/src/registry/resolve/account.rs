@@ -36,6 +36,7 @@ impl Registry {
             create_parents: wanted.create_parents,
             allow_sha1: wanted.allow_sha1,
             convert_ascii: wanted.convert_ascii,
+            trust_close_notify: (self.cluster_version() >= Level::V0_6).then_some(wanted.trust_close_notify),
             created_at: wanted.created_at,
             created_by: wanted.created_by.clone(),
             limits: wanted.limits.clone().checked()?,
@@ -84,6 +85,7 @@ impl Registry {
         new.create_parents = change.create_parents.unwrap_or(old.create_parents);
         new.allow_sha1 = change.allow_sha1.unwrap_or(old.allow_sha1);
         new.convert_ascii = change.convert_ascii.unwrap_or(old.convert_ascii);
+        new.trust_close_notify = change.trust_close_notify.or(old.trust_close_notify);
         new.password_hash = change.password_hash.apply_to(old.password_hash.as_ref());
         new.rsa_key = match &change.rsa_key {
             Edit::Set(line) => Some(key_lines(line)?),

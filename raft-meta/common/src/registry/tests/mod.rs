@@ -66,6 +66,7 @@ pub(super) fn account(username: &str) -> NewAccount {
         create_parents: false,
         allow_sha1: false,
         convert_ascii: false,
+        trust_close_notify: false,
         restrictions: Restrictions::default(),
         created_at: None,
         created_by: None,

@@ -237,3 +237,23 @@ fn a_webhook_with_a_new_event_type_needs_its_level() {
         assert_eq!(command.min_level(), level, "{name}");
     }
 }
+
+#[test]
+fn only_accounts_from_the_cluster_version_0_6_on_distrust_close_notify() {
+    let mut registry = registry(1);
+    let creation = create(1, account("old"));
+    assert_eq!(creation.min_level(), Level::V0_2);
+    registry.apply(&creation).unwrap();
+    registry.apply(&RAISE).unwrap();
+    registry.apply(&create(1, account("new"))).unwrap();
+    let trusts = |registry: &Registry, id| registry.account(key(1), id).unwrap().trust_close_notify;
+    assert_eq!([1, 2].map(|id| trusts(&registry, id)), [None, Some(false)]);
+    let change = AccountChange {
+        trust_close_notify: Some(false),
+        ..AccountChange::default()
+    };
+    let change = update(1, 1, change);
+    assert_eq!(change.min_level(), Level::V0_6);
+    registry.apply(&change).unwrap();
+    assert_eq!(trusts(&registry, 1), Some(false));
+}
