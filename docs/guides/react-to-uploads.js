@@ -11,7 +11,7 @@ const { FILEGRID_URL = "http://127.0.0.1:8080", PORT = "9000", AssociationKey, A
 const WEBHOOK = new Webhook(process.env.WEBHOOK_SECRET);
 const RECEIVED = resolve("received");
 const SETTLE_MS = 5000; // Time in which a sender can check, date and rename its upload.
-const TEMPORARY = /\.(filepart|part|partial|tmp|crdownload)(\/|$)|\/(\.in\.|~|\._|\.DS_Store)/;
+const TEMPORARY = /\.(filepart|part|partial|tmp|writing|crdownload)(\/|$)|\/(\.in\.|~|\._|\.DS_Store)/;
 
 let token = "";
 let mustLook = true;

@@ -18,7 +18,7 @@ KEYS = {key: os.environ[key] for key in ("AssociationKey", "AccessKey", "SecretK
 WEBHOOK = Webhook(os.environ["WEBHOOK_SECRET"])
 RECEIVED = Path("received").resolve()
 SETTLE_SECONDS = 5  # Time in which a sender can check, date and rename its upload.
-TEMPORARY = re.compile(r"\.(filepart|part|partial|tmp|crdownload)(/|$)|/(\.in\.|~|\._|\.DS_Store)")
+TEMPORARY = re.compile(r"\.(filepart|part|partial|tmp|writing|crdownload)(/|$)|/(\.in\.|~|\._|\.DS_Store)")
 
 api = requests.Session()
 must_look = threading.Event()

@@ -1,12 +1,16 @@
 //! Versions that are replaced while a flow owes them, and the markers that announce them.
 
+use filegrid_harness::ftp::{self, Ftp};
 use filegrid_harness::limits::set_limits;
+use filegrid_harness::sftp::{self, Sftp};
 use filegrid_harness::{Server, poll_eq, random_bytes};
 use serde_json::{Value, json};
 
 use super::flow::{Flow, events, send, wait_for_events};
 use super::local::{rename, routing, wait_for_files};
 use super::remote::NEVER;
+
+const SFTP_REMOVE: u8 = 13;
 
 fn health(server: &Server, flow: &Flow) -> Value {
     flow.send(server, "GET", "").json()["status"]["health"].take()
@@ -133,37 +137,36 @@ fn a_marker_may_come_first_but_announces_only_one_version() {
 }
 
 #[test]
-fn a_file_that_its_sender_deletes_for_the_next_one_is_reported() {
+fn a_deleted_file_is_reported_and_marked_and_is_sent_if_it_is_restored() {
     let server = Server::start();
-    let flow = Flow::create(&server, routing(json!({"schedule": NEVER})));
-    for name in [
-        "withdrawn.xml",
-        "withdrawn.xml.asc",
-        "a",
-        "a.filepart",
-        "b",
-        "b.0123abcd.partial",
-        "c",
-        ".in.c",
-    ] {
-        server.put(&format!("/in/{name}"), b"1");
-    }
-    let mut reported = Vec::new();
-    for name in ["withdrawn.xml", "a", "b", "c"] {
-        assert_eq!(
-            send(&server, "DELETE", &format!("/dav/in/{name}"), &Value::Null).status,
-            204
-        );
-        reported.push(json!({"path": format!("/in/{name}"), "size": 1, "isInBin": true}));
-    }
+    ftp::account(&server, ftp::NAME, "/in", "RW");
+    let settings = json!({"schedule": NEVER, "everyVersion": true, "ifExists": "rename", "after": "delete"});
+    let flow = Flow::create(&server, routing(settings));
+    let paths = ["/in/dav.xml", "/in/ftp.xml", "/in/rest.xml", "/in/sftp.xml"];
+    paths.iter().for_each(|path| server.put(path, b"1"));
+    server.put("/in/unfinished.xml.writing", b"1");
+    assert_eq!(
+        send(&server, "DELETE", "/dav/in/dav.xml", &Value::Null).status,
+        204
+    );
+    Ftp::login(&server).expect("DELE ftp.xml", 250);
+    server.call("/api/delete", json!({"Filelist": ["/in/rest.xml"]}));
+    assert_eq!(Sftp::start(&server).path(SFTP_REMOVE, "/sftp.xml"), sftp::OK);
     // A summary between two deletions would delay the next one by 15 minutes, unless the flow starts again.
     flow.change(&server, json!({"description": "edited"}));
     let versions = |summary: &Value| summary["versions"].as_array().unwrap().clone();
     poll_eq!(
-        events(&server, "flow.superseded")
-            .iter()
-            .flat_map(versions)
-            .collect::<Vec<_>>(),
-        &reported[1..]
+        Vec::from_iter(events(&server, "flow.superseded").iter().flat_map(versions)),
+        paths.map(|path| json!({"path": path, "size": 1, "isInBin": true, "isDeleted": true}))
     );
+    let entries = paths.map(|path| in_bin(&server, path).remove(0));
+    assert!(
+        entries.iter().all(|entry| entry["withdrawn"] == true),
+        "{entries:?}"
+    );
+
+    let restore = format!("/bin/{}/restore", entries[1]["id"].as_str().unwrap());
+    assert_eq!(send(&server, "POST", &restore, &json!({})).status, 200);
+    flow.run(&server);
+    wait_for_files(&server, &["/in/unfinished.xml.writing", "/out/ftp.xml"]);
 }

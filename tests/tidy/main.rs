@@ -84,3 +84,24 @@ fn collect(directory: &Path, prefix: &str, files: &mut Vec<SourceFile>) {
         }
     }
 }
+
+/// The web client, the docs and their examples cannot import the node's list.
+#[test]
+fn each_copy_of_the_temporary_names_is_complete() {
+    let read = |path: &str| std::fs::read_to_string(root().join(path)).unwrap();
+    let source = read("node/files/src/temporary_names.rs");
+    let constants = source.lines().filter(|line| line.starts_with("const "));
+    let texts = constants.flat_map(|line| line.split('"').skip(1).step_by(2));
+    let words = Vec::from_iter(texts.map(|text| text.trim_matches(['.', '*'])));
+    assert!(words.contains(&"writing"), "{words:?}");
+    for path in [
+        "node/web/assets/manage/common_settings.js",
+        "docs/api/events.md",
+        "docs/guides/react-to-uploads.js",
+        "docs/guides/react-to-uploads.py",
+    ] {
+        let text = read(path);
+        let copy = text.lines().find(|line| line.contains("crdownload")).unwrap();
+        assert!(words.iter().all(|word| copy.contains(word)), "{path}: {copy}");
+    }
+}

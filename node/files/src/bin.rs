@@ -7,7 +7,7 @@ use filegrid_base::error::Error;
 use filegrid_base::history::ActivityKind;
 use filegrid_common::registry::{Account, Right, Rights};
 use filegrid_store::{ChangeId, DeletedEntry};
-use filegrid_tree::{Actor, Command, Deletion, Row, TreePath};
+use filegrid_tree::{Actor, Command, Deletion, DeletionKind, Row, TreePath};
 
 use crate::UserFiles;
 use crate::limits::NOTED_PURGES_MAX_COUNT;
@@ -244,6 +244,6 @@ impl UserBin<'_> {
         }
         let path = files.path_below(files.root(), &path)?;
         // The user has emptied its root, but someone else has deleted the directory itself.
-        Some(path).filter(|path| !path.is_root() || deletion.is_emptied)
+        Some(path).filter(|path| !path.is_root() || deletion.kind == DeletionKind::Emptied)
     }
 }

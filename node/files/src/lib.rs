@@ -89,7 +89,6 @@ pub use self::read_ahead::{Ahead, copy, first_bytes};
 pub use self::receive_file::{ReceivedFile, Source, StoredFile, content_of_extents};
 pub use self::send_file::Sink;
 pub use self::senders::{PathHold, Senders, delivers_in_steps};
-pub use self::temporary_names::has_successor;
 pub use self::unconfirmed_upload::{BinRefusal, SharedContent};
 pub use self::unfinished_uploads::UnfinishedUpload;
 pub use self::upload_batch::UploadBatch;

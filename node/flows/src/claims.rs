@@ -1,4 +1,4 @@
-//! Keeps a version that a flow owes, when a change is about to replace it.
+//! Keeps or reports a version that a flow owes, when a change is about to replace or delete it.
 //!
 //! The committer asks within that change. So the answer does not depend on whether the flow runs, or has seen the
 //! version, and a file that nobody replaces costs no row.
@@ -6,7 +6,6 @@
 //! A row for each finished upload would double the commits of small jobs, and would come too late for two uploads in
 //! quick succession.
 
-use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,10 +13,10 @@ use std::time::Duration;
 use filegrid_auth::RegistryCache;
 use filegrid_base::error::Error;
 use filegrid_common::registry::{Registry, Resource, ResourceKind};
-use filegrid_files::{Senders, has_successor};
+use filegrid_files::Senders;
 use filegrid_jobs::JobKey;
 use filegrid_store::Claimant;
-use filegrid_tree::{AssociationId, Claim, Leaving, LeavingFile, Protocol, Row, TreePath, View, lookup};
+use filegrid_tree::{Actor, AssociationId, Claim, Leaving, LeavingFile, Row, TreePath, View, lookup};
 use parking_lot::{Mutex, RwLock};
 
 use crate::announcement::{Announcement, was_announced};
@@ -182,15 +181,12 @@ impl Claimant for Claims {
     ) -> (Claim, Vec<RowChange>) {
         let (registry, mut claim, mut rows) = (self.registry.current(), Claim::default(), Vec::new());
         let is_replaced = file.way == Leaving::Replaced;
-        // Some clients delete the old file before they rename the new one.
-        let may_give_way =
-            file.way == Leaving::Deleted && !matches!(file.stamp.protocol, Protocol::Api | Protocol::Web);
-        let gives_way = LazyCell::new(|| {
-            may_give_way && has_successor(view, association, file.path, file.row.version).unwrap_or(true)
-        });
+        // Flows delete the sources that they have finished with, and the server those of a deleted association.
+        let is_deleted = file.way == Leaving::Deleted
+            && !matches!(file.stamp.origin.actor, Actor::Flow(_) | Actor::System);
         for flow in registry.resources_of(association, ResourceKind::Flow) {
             let is_concerned = |plan: &Arc<FlowPlan>| {
-                !plan.is_fetching() && (is_replaced || may_give_way || plan.source_marker.is_some())
+                !plan.is_fetching() && (is_replaced || is_deleted || plan.source_marker.is_some())
             };
             let Some(plan) = self.plan(view, flow, file.path).filter(is_concerned) else {
                 continue;
@@ -212,7 +208,7 @@ impl Claimant for Claims {
             );
             // A flow whose rows cannot be read may owe the version, and must not stop uploads.
             let keeping = judged.unwrap_or(Some(Keeping::Bin));
-            match keeping.filter(|_| is_replaced || *gives_way) {
+            match keeping.filter(|_| is_replaced || is_deleted) {
                 Some(Keeping::Held) if is_replaced => {
                     claim.held_as.push(held::name_of(flow.id, &plan, &file))
                 }
@@ -226,10 +222,12 @@ impl Claimant for Claims {
                         is_replaced && has_room && self.registry.user_limits(association, None).bin.days > 0;
                     claim.spare =
                         (may_stay && !keeps_all).then(|| self.rewrites.lock().spare(association, &file));
+                    claim.is_withdrawn = is_deleted;
                     let note = Superseded {
                         path: below.to_string(),
                         size: file.row.size,
                         is_in_bin: may_stay || keeps_all,
+                        is_deleted,
                     };
                     rows.push(note.row(JobKey::of(flow), file.row.version));
                 }

@@ -1,4 +1,4 @@
-//! Reports the versions that were replaced before their delivery, in summary.
+//! Reports the versions that were replaced or deleted before their delivery, in summary.
 //!
 //! # Layout
 //!
@@ -6,7 +6,7 @@
 //!
 //! # Crash
 //!
-//! The row is stored with the change that replaces the version, and is removed with the event that reports it.
+//! The row is stored with the change that removes the version, and is removed with the event that reports it.
 
 use std::collections::HashSet;
 use std::ops::ControlFlow;
@@ -29,7 +29,7 @@ const SUMMARY_MAX_COUNT: usize = 1000;
 /// Time in which the replacements of one batch of uploads gather, or in which a running job may end.
 const SUMMARY_DELAY_MS: i64 = 2000;
 
-/// A version that was replaced before its job had ended.
+/// A version that was replaced or deleted before its job had ended.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Superseded {
@@ -37,6 +37,8 @@ pub(crate) struct Superseded {
     pub(crate) path: String,
     pub(crate) size: u64,
     pub(crate) is_in_bin: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_deleted: bool,
 }
 
 impl Superseded {
@@ -155,9 +157,14 @@ fn event(flow: &Flow<'_>, versions: &[(JobId, Superseded)]) -> Vec<u8> {
         plan.shown_source(&first.path),
         versions.iter().filter(|(_, version)| !version.is_in_bin).count(),
     );
+    let fate = match versions.iter().filter(|(_, version)| version.is_deleted).count() {
+        0 => "replaced",
+        deleted_count if deleted_count == count => "deleted",
+        _ => "replaced or deleted",
+    };
     let what = match count {
-        1 => format!("A version of {path} was replaced before its delivery"),
-        _ => format!("{count} versions of files such as {path} were replaced before their delivery"),
+        1 => format!("A version of {path} was {fate} before its delivery"),
+        _ => format!("{count} versions of files such as {path} were {fate} before their delivery"),
     };
     let summary = match lost {
         0 => format!("{what}, and can be restored from the bin"),

@@ -33,8 +33,8 @@ pub struct BinPolicy {
 /// # Layout
 ///
 /// Time (8, little endian), kind of the entry (1), kind of the actor (1), length of its name (2, little endian), the
-/// name, the path. The kind of the entry is 1 for an emptied directory, the number of a [`Spare`], or else 0.
-/// All releases read a kind that they do not know like 0.
+/// name, the path. The kind of the entry is 1 for an emptied directory, the number of a [`Spare`], 5 for a withdrawn
+/// file, or else 0. All releases read a kind that they do not know like 0.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Deletion {
     /// Time in Unix milliseconds.
@@ -43,13 +43,40 @@ pub struct Deletion {
     pub actor: Actor,
     /// Path that the entry had.
     pub path: String,
-    /// True for the contents of a directory that was emptied. The directory itself stayed at its path.
-    pub is_emptied: bool,
-    /// Kind of an entry that nobody has asked the bin to keep.
-    pub spare: Option<Spare>,
+    /// Reason why the entry is in the bin.
+    pub kind: DeletionKind,
 }
 
-const EMPTIED: u8 = 1;
+/// Reason why an entry is in the bin.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum DeletionKind {
+    /// It was deleted or replaced.
+    #[default]
+    Usual,
+    /// It has the contents of a directory that was emptied. The directory itself stayed at its path.
+    Emptied,
+    /// Nobody has asked the bin to keep it.
+    Spare(Spare),
+    /// It was deleted while a flow owed it.
+    Withdrawn,
+}
+
+impl DeletionKind {
+    fn number(self) -> u8 {
+        match self {
+            Self::Usual => 0,
+            Self::Emptied => 1,
+            Self::Spare(spare) => spare as u8,
+            Self::Withdrawn => 5,
+        }
+    }
+
+    fn from_number(number: u8) -> Self {
+        let spares = Spare::ALL.into_iter().map(Self::Spare);
+        let mut all = spares.chain([Self::Emptied, Self::Withdrawn]);
+        all.find(|kind| kind.number() == number).unwrap_or_default()
+    }
+}
 
 /// Kind of an entry that enters the bin only if there is room, and leaves it before any deleted file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -72,12 +99,7 @@ impl Deletion {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let name = self.actor.name().as_bytes();
         let length = u16::try_from(name.len()).unwrap_or(u16::MAX).to_le_bytes();
-        let entry_kind = match (self.is_emptied, self.spare) {
-            (true, _) => EMPTIED,
-            (false, Some(spare)) => spare as u8,
-            (false, None) => 0,
-        };
-        let kinds = [entry_kind, self.actor.number()];
+        let kinds = [self.kind.number(), self.actor.number()];
         let time = self.time_ms.to_le_bytes();
         [&time[..], &kinds, &length, name, self.path.as_bytes()].concat()
     }
@@ -92,8 +114,7 @@ impl Deletion {
             time_ms: i64::from_le_bytes(*time_ms),
             actor: Actor::from_number(*kind, String::from_utf8(name.to_vec()).ok()?),
             path: String::from_utf8(path.to_vec()).ok()?,
-            is_emptied: *entry_kind == EMPTIED,
-            spare: Spare::ALL.into_iter().find(|spare| *spare as u8 == *entry_kind),
+            kind: DeletionKind::from_number(*entry_kind),
         })
     }
 }
@@ -284,11 +305,11 @@ mod tests {
             time_ms: i64,
             (kind, name) in (0..6_u8, "[a-zé]{1,9}"),
             path in "[a-zé/]{0,40}",
-            entry_kind in 0..5_u8,
+            entry_kind in 0..6_u8,
         ) {
-            let spare = Spare::ALL.into_iter().find(|spare| *spare as u8 == entry_kind);
             let actor = Actor::from_number(kind, name);
-            let deletion = Deletion { time_ms, actor, path, is_emptied: entry_kind == EMPTIED, spare };
+            let deletion = Deletion { time_ms, actor, path, kind: DeletionKind::from_number(entry_kind) };
+            prop_assert_eq!(deletion.kind.number(), entry_kind);
             prop_assert_eq!(Deletion::decode(&deletion.encode()), Some(deletion));
         }
 

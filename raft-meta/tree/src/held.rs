@@ -41,13 +41,15 @@ pub struct LeavingFile<'a> {
     pub stamp: Stamp<'a>,
 }
 
-/// Places at which a version must stay. It applies only to [`Leaving::Replaced`].
+/// Places at which a replaced version must stay, and the mark of a deleted one.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Claim {
     /// Names under which it is held, one for each owner.
     pub held_as: Vec<String>,
     /// Its kind in the bin, if it goes there although the bin keeps no replaced files.
     pub spare: Option<Spare>,
+    /// True if it is deleted while a flow owes it.
+    pub is_withdrawn: bool,
 }
 
 /// Place of a held version after its release.

@@ -35,7 +35,7 @@ mod walk;
 
 pub use self::apply::{Sink, apply};
 pub use self::association::AssociationId;
-pub use self::bin::{Bin, BinEntry, BinPolicy, Deletion, Spare, bin_name, is_in_bin};
+pub use self::bin::{Bin, BinEntry, BinPolicy, Deletion, DeletionKind, Spare, bin_name, is_in_bin};
 pub use self::change::{Change, Op, PurgedEntry};
 pub use self::command::{
     AdoptedFile, Command, FileChecksum, FileContent, NewFile, OffloadedFile, Precondition,

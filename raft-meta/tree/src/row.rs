@@ -350,7 +350,7 @@ impl Row {
     }
 
     /// Sets the details of an entry in the bin, or removes them.
-    pub(crate) fn set_deletion(&mut self, deletion: Option<&Deletion>) {
+    pub fn set_deletion(&mut self, deletion: Option<&Deletion>) {
         self.fields_mut()
             .set(field::DELETION, deletion.map(Deletion::encode));
     }

@@ -5,7 +5,7 @@ use filegrid_base::error::Error;
 use filegrid_base::page::Page;
 use filegrid_files::{BinItem, ChangeId, UserFiles};
 use filegrid_http::exchange::{Exchange, Response};
-use filegrid_tree::Spare;
+use filegrid_tree::{DeletionKind, Spare};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -41,6 +41,9 @@ pub(crate) struct BinEntryJson {
     /// True for a version that was replaced before a flow had finished with it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     superseded: bool,
+    /// True for a file that was deleted before a flow had finished with it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    withdrawn: bool,
 }
 
 /// Request to restore an entry.
@@ -61,8 +64,12 @@ impl From<BinItem> for BinEntryJson {
             path: item.path.to_string(),
             r#type: if item.is_directory { "directory" } else { "file" },
             size: item.bytes,
-            unconfirmed: item.deletion.spare == Some(Spare::Unconfirmed),
-            superseded: matches!(item.deletion.spare, Some(Spare::Superseded | Spare::Surplus)),
+            unconfirmed: item.deletion.kind == DeletionKind::Spare(Spare::Unconfirmed),
+            superseded: matches!(
+                item.deletion.kind,
+                DeletionKind::Spare(Spare::Superseded | Spare::Surplus)
+            ),
+            withdrawn: item.deletion.kind == DeletionKind::Withdrawn,
             deleted_at: item.deletion.time_ms,
             deleted_by: name.unwrap_or(actor.kind()).to_owned(),
         }

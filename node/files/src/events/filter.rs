@@ -13,23 +13,11 @@ use super::activities::OwnActivities;
 use super::horizon::Horizon;
 use super::path_patterns::PathPatterns;
 use crate::other_users::is_hidden_actor;
-
-/// Names of unfinished files, and of files that belong to the system of the client.
-const TEMPORARY_NAMES: [&str; 9] = [
-    "*.filepart",
-    "*.part",
-    "*.partial",
-    "*.tmp",
-    "*.crdownload",
-    ".in.*",
-    "~*",
-    "._*",
-    ".DS_Store",
-];
+use crate::temporary_names::excluded_patterns;
 
 /// Compiled once, since most consumers use it.
 static TEMPORARY: LazyLock<Result<Arc<PathPatterns>, String>> =
-    LazyLock::new(|| PathPatterns::new(&TEMPORARY_NAMES, true).map(Arc::new));
+    LazyLock::new(|| PathPatterns::new(&excluded_patterns(), true).map(Arc::new));
 
 /// Type of the event for a limit that is nearly or completely used up.
 pub const QUOTA_REACHED: &str = "quota.reached";

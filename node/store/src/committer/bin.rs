@@ -11,7 +11,7 @@ use std::ops::ControlFlow;
 use filegrid_base::trusted_clock::TrustedTime;
 use filegrid_base::uring;
 use filegrid_tree::{
-    AssociationId, Bin, BinEntry, Command, Id, Protocol, Row, RowKind, Spare, View, is_in_bin,
+    AssociationId, Bin, BinEntry, Command, DeletionKind, Id, Protocol, Row, RowKind, Spare, View, is_in_bin,
 };
 
 use super::bin_directory::LocalFiles;
@@ -125,7 +125,9 @@ impl BinPurge<'_> {
                 (usage.bytes, usage.evicted_bytes) = (usage.local_bytes(), 0);
             }
             let stays = self.kept == Some(entry.id.as_str())
-                || (self.only.is_some() && entry.deletion.spare != self.only);
+                || self
+                    .only
+                    .is_some_and(|only| entry.deletion.kind != DeletionKind::Spare(only));
             let is_due = (missing.entries > 0 || usage.bytes > 0) && !stays;
             if let Row::Dir(directory) = &entry.row
                 && is_due
@@ -496,7 +498,9 @@ impl Committer {
         // The candidates are stored entries, because the usage is read from stored rows too.
         for entry in bin.newest(view, None, PURGED_MAX_COUNT)?.into_iter().rev() {
             // A queued change may have removed the entry.
-            if entry.deletion.spare == Some(Spare::Surplus) && bin.entry(&transaction, &entry.id)?.is_some() {
+            if entry.deletion.kind == DeletionKind::Spare(Spare::Surplus)
+                && bin.entry(&transaction, &entry.id)?.is_some()
+            {
                 needed = needed.minus(&UsageTable::default().entry_usage(association, &entry.row, view)?);
                 ids.push(entry.id);
                 if needed == Usage::default() {

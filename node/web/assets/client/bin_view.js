@@ -16,6 +16,7 @@ import { showToast } from "/web/toasts.js";
 addTexts({
   unconfirmedIn: ["Unconfirmed upload to {folder}", "Unbestätigter Upload nach {folder}"],
   supersededIn: ["Replaced before delivery, in {folder}", "Vor Zustellung ersetzt, in {folder}"],
+  withdrawnIn: ["Deleted before delivery, in {folder}", "Vor Zustellung gelöscht, in {folder}"],
   wasIn: ["Was in", "War in"],
   deletedAt: ["Deleted", "Gelöscht"],
   emptyBin: ["Empty bin", "Papierkorb leeren"],
@@ -119,9 +120,10 @@ function folderOf(path) {
 
 /**
  * Returns the folder of an entry, and marks an upload that may be incomplete or was never delivered.
- * @param {{path: string, unconfirmed?: boolean, superseded?: boolean}} entry
+ * @param {{path: string, unconfirmed?: boolean, superseded?: boolean, withdrawn?: boolean}} entry
  */
-function originOf({ path, unconfirmed, superseded }) {
+function originOf({ path, unconfirmed, superseded, withdrawn }) {
+  if (withdrawn) return t("withdrawnIn", { folder: folderOf(path) });
   if (superseded) return t("supersededIn", { folder: folderOf(path) });
   return unconfirmed ? t("unconfirmedIn", { folder: folderOf(path) }) : folderOf(path);
 }

@@ -11,7 +11,7 @@ import { showToast } from "/web/toasts.js";
 /**
  * @typedef {{
  *   id: string, path: string, type: string, size: number, deletedAt: number, deletedBy: string, unconfirmed?: boolean,
- *   superseded?: boolean,
+ *   superseded?: boolean, withdrawn?: boolean,
  * }} Entry
  */
 
@@ -45,7 +45,8 @@ export function binView(opener, key) {
     view.heading.textContent = t("binOf", { name: visibleName(associationName(key)) });
     return readPages(route, pageCount);
   };
-  const noteOf = (/** @type {Entry} */ { type, unconfirmed, superseded }) => {
+  const noteOf = (/** @type {Entry} */ { type, unconfirmed, superseded, withdrawn }) => {
+    if (withdrawn) return t("withdrawnUpload");
     if (superseded) return t("supersededUpload");
     return unconfirmed ? t("unconfirmedUpload") : type !== "file" && t("folder");
   };

@@ -181,6 +181,7 @@ addTexts({
   nothingInBin: ["The bin is empty.", "Der Papierkorb ist leer."],
   unconfirmedUpload: ["Unconfirmed upload, perhaps incomplete", "Unbestätigter Upload, vielleicht unvollständig"],
   supersededUpload: ["Replaced before delivery", "Vor Zustellung ersetzt"],
+  withdrawnUpload: ["Deleted before delivery", "Vor Zustellung gelöscht"],
   timeOfDeletion: ["Deleted", "Gelöscht"],
   restoreEntry: ["Restore", "Wiederherstellen"],
   restoreElsewhere: ["Restore under another name", "Unter anderem Namen wiederherstellen"],

@@ -45,7 +45,8 @@ export const MATCH = {
   warningOf: (text) => patternWarningOf(commaListOf(text) ?? [text]),
 };
 /** Patterns that the server leaves out unless a list replaces them. */
-export const TEMPORARY_NAMES = "*.filepart *.part *.partial *.tmp *.crdownload .in.* ~* ._* .DS_Store".split(" ");
+export const TEMPORARY_NAMES =
+  "*.filepart *.part *.partial *.tmp *.writing *.crdownload .in.* ~* ._* .DS_Store".split(" ");
 /** @type {Setting} */
 export const EXCLUDE = {
   name: "exclude",

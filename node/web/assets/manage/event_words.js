@@ -22,7 +22,7 @@ const TYPES = {
   "flow.failed": ["Job failed", "Auftrag gescheitert", "bad"],
   "flow.uncertain": ["Job uncertain", "Auftrag ungewiss", "warn"],
   "flow.decided": ["Job decided", "Auftrag entschieden", "idle"],
-  "flow.superseded": ["Replaced before delivery", "Vor Zustellung ersetzt", "warn"],
+  "flow.superseded": ["Replaced or deleted before delivery", "Vor Zustellung ersetzt oder gelöscht", "warn"],
   "flow.stopped": ["Flow stopped", "Ablauf angehalten", "bad"],
   "flow.stuck": ["Flow stuck", "Ablauf hängt", "bad"],
   "job.stopped": ["Automation stopped", "Automatik angehalten", "bad"],

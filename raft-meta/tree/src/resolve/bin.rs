@@ -13,8 +13,8 @@ use super::Resolver;
 use super::path_limits::limit_of_move;
 use crate::bin::{entry_id, first_position, position_of};
 use crate::{
-    Bin, Deletion, DirId, EventKind, Extent, FileContent, FileRow, Leaving, NewFile, Op, PathSize,
-    Precondition, ROOTS, Row, Spare, TreeError, TreePath, bin_name, is_in_bin, root_name,
+    Bin, Deletion, DeletionKind, DirId, EventKind, Extent, FileContent, FileRow, Leaving, NewFile, Op,
+    PathSize, Precondition, ROOTS, Row, Spare, TreeError, TreePath, bin_name, is_in_bin, root_name,
 };
 
 impl Resolver<'_> {
@@ -28,12 +28,18 @@ impl Resolver<'_> {
         path: &TreePath,
         event: EventKind,
     ) -> Result<(), TreeError> {
-        if let Row::File(file) = &row {
-            self.claim(path, file, Leaving::Deleted);
-        }
+        let kind = match &row {
+            Row::File(file) if self.claim(path, file, Leaving::Deleted).is_withdrawn => {
+                DeletionKind::Withdrawn
+            }
+            Row::File(_) | Row::Dir(_) => DeletionKind::Usual,
+        };
         let is_empty = matches!(&row, Row::File(file) if file.size == 0);
         if self.stamp.bin.keeps_deleted && !is_empty {
-            let deletion = self.deletion_of(path);
+            let deletion = Deletion {
+                kind,
+                ..self.deletion_of(path)
+            };
             return self.move_to_bin((directory, name), row, &deletion, Some(event));
         }
         self.push(Op::removal(directory, name, &row), Some(event));
@@ -77,8 +83,9 @@ impl Resolver<'_> {
         if file.size == 0 || !(keeps_all || claim.spare.is_some()) {
             return Ok(Some(file));
         }
+        let spare = claim.spare.filter(|_| !keeps_all);
         let deletion = Deletion {
-            spare: claim.spare.filter(|_| !keeps_all),
+            kind: spare.map_or(DeletionKind::Usual, DeletionKind::Spare),
             ..self.deletion_of(path)
         };
         self.move_to_bin((directory, name), Row::File(file), &deletion, None)?;
@@ -90,8 +97,7 @@ impl Resolver<'_> {
             time_ms: self.stamp.now_ms,
             actor: self.stamp.origin.actor.clone(),
             path: path.to_string(),
-            is_emptied: false,
-            spare: None,
+            kind: DeletionKind::Usual,
         }
     }
 
@@ -120,7 +126,7 @@ impl Resolver<'_> {
         };
         let mut row = Row::File(self.file_row(&file, None));
         row.set_deletion(Some(&Deletion {
-            spare: Some(Spare::Unconfirmed),
+            kind: DeletionKind::Spare(Spare::Unconfirmed),
             ..self.deletion_of(path)
         }));
         let (directory, id) = self.next_bin_entry()?;
@@ -206,7 +212,9 @@ impl Resolver<'_> {
         match self.row(directory, name)? {
             None => {}
             // An empty directory is still in the place of one that was emptied.
-            Some(Row::Dir(there)) if deletion.is_emptied && to.is_none() && self.is_empty(there.id)? => {
+            Some(Row::Dir(there))
+                if deletion.kind == DeletionKind::Emptied && to.is_none() && self.is_empty(there.id)? =>
+            {
                 let removal = Op::removal(directory, name, &Row::Dir(there));
                 self.push(removal, Some(EventKind::DirectoryDeleted));
             }

@@ -3,7 +3,9 @@
 //! A root directory may get a new ID, so deleting `/` is one record, however large the tree is.
 
 use super::Resolver;
-use crate::{Deletion, DirId, DirRow, EventKind, FileRow, Op, ROOTS, Row, TreeError, TreePath, root_name};
+use crate::{
+    Deletion, DeletionKind, DirId, DirRow, EventKind, FileRow, Op, ROOTS, Row, TreeError, TreePath, root_name,
+};
 
 impl Resolver<'_> {
     pub(super) fn delete(&mut self, paths: &[TreePath], root: &TreePath) -> Result<(), TreeError> {
@@ -54,7 +56,7 @@ impl Resolver<'_> {
         let (removed, event) = (Row::Dir(old.clone()), Some(EventKind::DirectoryDeleted));
         if self.stamp.bin.keeps_deleted && !self.is_empty(old.id)? {
             let deletion = Deletion {
-                is_emptied: true,
+                kind: DeletionKind::Emptied,
                 ..self.deletion_of(path)
             };
             self.move_to_bin((directory, name), removed, &deletion, event)?;

@@ -480,7 +480,10 @@ fn an_unconfirmed_upload_goes_to_the_bin_without_an_event() {
     assert_eq!(at_path(&world), before);
     assert_eq!(world.deleted_paths(), ["/a", "/a"]);
     let entry = world.entries().remove(0);
-    assert_eq!(entry.deletion.spare, Some(filegrid_tree::Spare::Unconfirmed));
+    assert_eq!(
+        entry.deletion.kind,
+        filegrid_tree::DeletionKind::Spare(filegrid_tree::Spare::Unconfirmed)
+    );
     let restored = world.restore(&entry.id, Some("/b"));
     assert_eq!(restored, Ok(vec![EventKind::FileCreated]));
 }

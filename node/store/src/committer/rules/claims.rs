@@ -51,6 +51,7 @@ pub(super) fn claim(
         claims.rows.borrow_mut().extend(rows);
         claim.held_as.extend(own.held_as);
         claim.spare = claim.spare.or(own.spare);
+        claim.is_withdrawn |= own.is_withdrawn;
     }
     if claims.spare.get().is_none() || claim.spare == Some(Spare::Superseded) {
         claims.spare.set(claim.spare);
