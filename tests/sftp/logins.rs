@@ -3,10 +3,13 @@
 use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::sync::Arc;
+use std::time::Duration;
 
+use filegrid_harness::ftp::Ftp;
+use filegrid_harness::limits::set_limits;
 use filegrid_harness::process::run;
 use filegrid_harness::sftp::{
-    NAME, OK, PASSWORD, PUT, Sftp, Trusting, account, login, runtime, server, server_with, until,
+    FAILURE, NAME, OK, PASSWORD, PUT, Sftp, Trusting, account, login, runtime, server, server_with, until,
 };
 use filegrid_harness::{Server, connect, poll_eq, read_until_closed};
 use rsa::signature::Signer as _;
@@ -338,10 +341,30 @@ fn who_asks_for_nothing_is_sent_away() {
         ("sftp_keepalive_s", "1"),
     ]);
     let mut sftp = Sftp::start(&server);
-    let open = sftp.open("/f", PUT);
-    assert_eq!(sftp.write(&open, 0, b"half"), OK);
+    sftp.put("/f", b"whole");
     assert!(sftp.has_ended(), "keepalive replies must not count as requests");
-    assert_eq!(server.get("/f").status, 404);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_quiet_session_with_an_open_file_stays_within_its_limits() {
+    let server = server_with(&[("sftp_login_timeout_s", "5"), ("sftp_idle_timeout_s", "4")]);
+    let joe = account(&server, "joe", "/", "RW");
+    let mut sftp = Sftp::start_as(&server, "joe");
+    set_limits(&server, Some(joe), &json!({"maxSessions": 1, "maxBytes": 1000}));
+    let files = ["/f", "/g", "/h"].map(|path| sftp.open(path, PUT));
+    assert_eq!(sftp.write(&files[0], 0, b"whole"), OK);
+    sftp.stay_quiet(Duration::from_secs(14));
+    assert!(!Ftp::connect(&server).try_password("joe", PASSWORD));
+    assert_eq!(sftp.write(&files[1], 0, &[0; 2000]), FAILURE);
+    assert_eq!(sftp.close(&files[0]), OK);
+    assert_eq!(server.get("/f").text(), "whole");
+    let change = json!({"Id": joe, "Enabled": false});
+    assert_eq!(
+        server.ask(&server.token, "PATCH", "/ftpaccounts", &change).status,
+        200
+    );
+    assert!(sftp.has_ended());
 }
 
 #[test]

@@ -1,10 +1,13 @@
 //! Tests of resumable uploads over SFTP.
 
-use filegrid_harness::random_bytes;
 use filegrid_harness::sftp::{
-    CREATE, NO_SUCH_FILE, OK, PUT, READ, Sftp, TRUNCATE, WRITE, account, server, until,
+    CREATE, NO_SUCH_FILE, OK, PUT, READ, Sftp, TRUNCATE, WRITE, account, server, server_with, until,
 };
+use filegrid_harness::{Server, random_bytes};
 use filegrid_sftp::field_reader::put_string;
+use serde_json::{Value, json};
+
+const REMOVE: u8 = 13;
 
 #[test]
 #[ignore = "slow"]
@@ -95,14 +98,8 @@ fn what_was_synced_survives_a_kill() {
         for (at, piece) in (0..).step_by(100_000).zip(bytes[..size].chunks(100_000)) {
             assert_eq!(sftp.write(&open, at, piece), OK);
         }
-        let fsync = |sftp: &mut Sftp| {
-            sftp.status(200, |out| {
-                put_string(out, b"fsync@openssh.com");
-                put_string(out, &open);
-            })
-        };
-        assert_eq!(fsync(&mut sftp), OK);
-        assert_eq!(fsync(&mut sftp), OK);
+        assert_eq!(sftp.fsync(&open), OK);
+        assert_eq!(sftp.fsync(&open), OK);
         assert_eq!(
             server.get(name).status,
             404,
@@ -129,17 +126,62 @@ fn a_file_that_was_synced_is_closed_like_any_other() {
         let open = sftp.open("/f", PUT);
         assert_eq!(sftp.write(&open, 0, &bytes), OK);
         for _ in 0..2 {
-            let synced = sftp.status(200, |out| {
-                put_string(out, b"fsync@openssh.com");
-                put_string(out, &open);
-            });
-            assert_eq!(synced, OK);
+            assert_eq!(sftp.fsync(&open), OK);
         }
         assert_eq!(sftp.write(&open, size as u64, b"tail"), OK);
         assert_eq!(sftp.close(&open), OK);
         assert_eq!(server.get("/f").body, [&bytes[..], b"tail"].concat());
         assert_eq!(sftp.stat("/f").unwrap().0, size as u64 + 4);
     }
+    assert_eq!(
+        server.ask(&server.token, "GET", "/bin", &Value::Null).json()["items"],
+        json!([])
+    );
+}
+
+#[test]
+fn synced_bytes_go_to_the_bin_before_another_client_displaces_them() {
+    let server = server();
+    let mut mount = Sftp::start(&server);
+    let mut other = Sftp::start(&server);
+    let ways: [fn(&Server, &mut Sftp, &str); 3] = [
+        |server, _, path| server.put(path, b"by REST"),
+        |_, other, path| other.put(path, b"by SFTP"),
+        |_, other, path| assert_eq!(other.path(REMOVE, path), OK),
+    ];
+    for (number, displace) in ways.into_iter().enumerate() {
+        for old in ["", "monday "] {
+            let path = format!("/{number}-{}", old.len());
+            if !old.is_empty() {
+                server.put(&path, old.as_bytes());
+            }
+            let open = mount.open(&path, WRITE | CREATE);
+            assert_eq!(mount.write(&open, old.len() as u64, b"tuesday"), OK);
+            assert_eq!(mount.fsync(&open), OK);
+            displace(&server, &mut other, &path);
+            assert_eq!(server.restore_synced(&path), format!("{old}tuesday").as_bytes());
+        }
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn synced_bytes_expire_into_the_bin_once_their_file_is_not_open() {
+    let server = server_with(&[("keep_partial_s", "1")]);
+    let [mut staying, mut leaving] = [(); 2].map(|()| Sftp::start(&server));
+    let files = [(&mut staying, "/open"), (&mut leaving, "/left")].map(|(sftp, path)| {
+        let open = sftp.open(path, PUT);
+        assert_eq!(sftp.write(&open, 0, path.as_bytes()), OK);
+        assert_eq!(sftp.fsync(&open), OK);
+        open
+    });
+    leaving.drop_connection();
+    assert_eq!(server.restore_synced("/left"), b"/left");
+    assert_eq!(staying.close(&files[0]), OK);
+    assert_eq!(
+        server.ask(&server.token, "GET", "/bin", &Value::Null).json()["items"],
+        json!([])
+    );
 }
 
 #[test]
@@ -155,11 +197,7 @@ fn a_file_may_be_renamed_while_it_is_written() {
         let open = sftp.open("/new", PUT);
         assert_eq!(sftp.write(&open, 0, &bytes[..200_000]), OK);
         if is_synced {
-            let synced = sftp.status(200, |out| {
-                put_string(out, b"fsync@openssh.com");
-                put_string(out, &open);
-            });
-            assert_eq!(synced, OK);
+            assert_eq!(sftp.fsync(&open), OK);
         }
         let rename = |sftp: &mut Sftp, extension: &[u8]| {
             sftp.status(200, |out| {

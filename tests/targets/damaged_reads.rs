@@ -74,7 +74,8 @@ impl Site {
             .json();
         let run = format!("{rule}/runs/{}", run["id"].as_str().unwrap());
         poll(|| !self.get(&run)["endedAt"].is_null());
-        assert_eq!(self.get(&run)["failed"], 0);
+        let run = self.get(&run);
+        assert_eq!(run["failed"], 0, "{run}");
         assert_eq!(
             server.request(&server.token, "DELETE", &rule, &[], b"").status,
             204

@@ -6,6 +6,7 @@
 //! and any other rule could publish half a file.
 
 use std::fmt::Display;
+use std::sync::Weak;
 
 use filegrid_base::error::Error;
 use filegrid_base::metrics;
@@ -121,13 +122,17 @@ impl UploadTarget {
 
     /// Ends the interrupted upload. Returns false if there is none.
     ///
+    /// Bytes that `fsync` has confirmed go to the bin, unless they are those of `own`.
+    ///
     /// # Errors
     ///
     /// Those of [`Store::commit_resumable`](filegrid_store::Store::commit_resumable).
-    pub async fn end_interrupted(&self) -> Result<bool, StoreError> {
+    pub async fn end_interrupted(&self, own: Option<ContinuedUpload>) -> Result<bool, StoreError> {
         let is_kept = self.interrupted()?.is_some();
         if is_kept {
-            self.commit_resumable(ResumableOp::End, Vec::new()).await?;
+            let own = own.map(|upload| upload.id);
+            self.commit_resumable(ResumableOp::End { own }, Vec::new())
+                .await?;
         }
         Ok(is_kept)
     }
@@ -212,6 +217,8 @@ impl UploadTarget {
 
     /// Keeps received content, so that the account can resume. Returns false if there is no room for it.
     ///
+    /// `synced_by` is the token of the open file if an `fsync` confirms the content.
+    ///
     /// # Errors
     ///
     /// Those of [`Store::commit_resumable`](filegrid_store::Store::commit_resumable).
@@ -220,12 +227,14 @@ impl UploadTarget {
         received: NewContent,
         base: Option<u64>,
         continued: Option<ContinuedUpload>,
+        synced_by: Option<Weak<()>>,
     ) -> Result<bool, CommitError> {
         self.create_directory().await?;
         let keep = ResumableOp::Keep {
             content: received.content,
             base,
             from: continued.map(|upload| upload.id),
+            synced_by,
         };
         Ok(self.commit_resumable(keep, received.inline_blobs).await?)
     }

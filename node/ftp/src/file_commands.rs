@@ -119,7 +119,7 @@ impl Session {
         let target = self.upload_target(self.file_path(text)?)?;
         let is_resumable = target.resumable()?.is_some();
         if is_resumable {
-            target.end_interrupted().await?;
+            target.end_interrupted(None).await?;
         }
         match self.remove(target.path, RemoveKind::File).await {
             Err(Error::NotFound(_)) if is_resumable => Ok(FtpReply::new(250, "Removed").into()),

@@ -114,7 +114,7 @@ impl Upload {
         abort: &Abort,
     ) -> Result<(), Error> {
         if matches!(base, UploadBase::Nothing) {
-            self.target.end_interrupted().await?;
+            self.target.end_interrupted(None).await?;
         }
         let ReceivedFile { stored, broken } = if self.converts_line_ends {
             Box::pin(self.receive(&mut AsciiSource::new(&mut *data), &base)).await?
@@ -241,7 +241,7 @@ impl Upload {
         if self.converts_line_ends || !self.target.can_resume(replaced) {
             return false;
         }
-        let kept = self.target.keep(received, replaced, continued).await;
+        let kept = self.target.keep(received, replaced, continued, None).await;
         let is_kept = matches!(kept, Ok(true));
         log_unless_kept(&self.target.path, kept);
         is_kept

@@ -98,14 +98,18 @@ impl Flow {
         }
     }
 
-    /// Makes a stopping process wait for the connection until the result is dropped.
+    /// Delays the idle timeout, and the stop of the process, until the result is dropped.
     pub(super) fn keep_busy(&self) -> Arc<()> {
         Arc::clone(&self.busy)
     }
 
     /// Returns true if the connection has work, however long it has been silent.
     pub(super) fn has_work(&self) -> bool {
-        Arc::strong_count(&self.busy) > 1 || self.queued() > 0
+        self.is_busy() || self.queued() > 0
+    }
+
+    fn is_busy(&self) -> bool {
+        Arc::strong_count(&self.busy) > 1
     }
 
     /// Returns the time since the last request or reply.
@@ -116,13 +120,23 @@ impl Flow {
             .saturating_sub(active)
     }
 
-    /// Resolves after `timeout` without a request or reply. Keep-alive messages do not count.
+    /// Resolves after `timeout` without a request or reply.
+    ///
+    /// Keep-alive messages count only while a file is open. A plain stream has none: the node or the `sshd` at its
+    /// other end watches the client.
     pub(super) async fn idle(&self, timeout: Duration) {
         loop {
-            let Some(rest) = timeout.checked_sub(self.idle_time()) else {
+            while let Some(rest) = timeout.checked_sub(self.idle_time()) {
+                tokio::time::sleep(rest + Duration::from_millis(1)).await;
+            }
+            if !self.is_busy() {
                 return;
-            };
-            tokio::time::sleep(rest + Duration::from_millis(1)).await;
+            }
+            let heard_before = self.heard();
+            tokio::time::sleep(timeout).await;
+            if self.is_ssh && self.heard() == heard_before && self.idle_time() >= timeout {
+                return;
+            }
         }
     }
 

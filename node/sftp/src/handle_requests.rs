@@ -57,7 +57,7 @@ impl Session {
         let handle = self.handles.insert(open);
         let handle = handle
             .ok_or_else(|| StatusError::new(StatusCode::Failure, "too many files are open: close some"));
-        self.show_open_file();
+        self.note_open_files();
         Ok(Some(SftpReply::handle(id, handle?)))
     }
 
@@ -86,7 +86,7 @@ impl Session {
             appends: flags.appends(),
         };
         if mode.truncates {
-            target.end_interrupted().await?;
+            target.end_interrupted(None).await?;
         }
         let mut upload = Upload::new(target, mode);
         upload.make_room(None).await?;
@@ -106,7 +106,7 @@ impl Session {
 
     pub(super) async fn close(&mut self, id: u32, handle: HandleId) -> RequestResult {
         let closed = self.handles.remove(handle).ok_or_else(no_handle)?;
-        self.show_open_file();
+        self.note_open_files();
         let upload = match closed {
             OpenHandle::Writing(upload) => upload,
             OpenHandle::Reading(reading) => {

@@ -203,7 +203,7 @@ impl Session {
         let operation = Operation::new("delete", std::slice::from_ref(&path));
         let is_open = self.handles.upload_at(&path).is_some();
         let removed = async move {
-            let was_interrupted = target.end_interrupted().await?;
+            let was_interrupted = target.end_interrupted(None).await?;
             if is_open && target.files.is_free(&target.path)? {
                 return Ok(());
             }

@@ -153,7 +153,7 @@ async fn send(
     mut requests: RequestReceiver,
     flow: &Flow,
 ) -> bool {
-    // An open that fails counts too, which only delays a stop.
+    // An open that fails counts too, which only delays a stop: the home node ends an idle session.
     let (mut open_count, mut busy) = (0_usize, None);
     while let Some(bytes) = requests.next().await.filter(|_| !flow.is_cut()) {
         let bytes = bytes.bytes();

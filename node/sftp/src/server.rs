@@ -471,8 +471,9 @@ fn config(settings: &SftpSettings, keys: Vec<PrivateKey>) -> russh::server::Conf
     config.event_buffer_size = SSH_OUTPUT_MESSAGES_MAX_COUNT;
     config.preferred = preferred(settings.old_clients);
     config.max_auth_attempts = SFTP_AUTH_TRIES_MAX_COUNT;
-    config.inactivity_timeout = Some(settings.idle_timeout);
-    config.keepalive_interval = Some(settings.keepalive);
+    // `Flow::idle` ends silent connections. A client with an open file must be asked within each of its periods.
+    config.inactivity_timeout = None;
+    config.keepalive_interval = Some(settings.keepalive.min(settings.idle_timeout / 2));
     config.keepalive_max = SFTP_KEEPALIVES_MAX_COUNT;
     config.nodelay = true;
     config

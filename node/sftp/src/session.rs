@@ -39,6 +39,8 @@ pub(super) struct Session {
     pub(super) handles: Handles,
     pub(super) later: PendingChanges,
     greeted: bool,
+    /// Keeps the connection busy while a file is open.
+    busy: Option<Arc<()>>,
     /// Work since the session last yielded to other tasks, in bytes.
     worked: u64,
 }
@@ -101,6 +103,7 @@ pub(super) async fn serve(sftp: Rc<SftpService>, start: SessionStart) {
         handles: Handles::default(),
         later: PendingChanges::default(),
         greeted: false,
+        busy: None,
         worked: 0,
     };
     session
@@ -282,10 +285,11 @@ impl Session {
         }
     }
 
-    /// Shows the operator one of the open files.
-    pub(super) fn show_open_file(&self) {
+    /// Keeps a session with an open file from idling out, and shows the operator one of these files.
+    pub(super) fn note_open_files(&mut self) {
         let is_file = |open: &&OpenHandle| matches!(open, OpenHandle::Reading(_) | OpenHandle::Writing(_));
         let open = self.handles.iter().filter(is_file).last();
+        self.busy = open.map(|_| self.flow.keep_busy());
         self.show(open.and_then(OpenHandle::operation).as_ref());
     }
 

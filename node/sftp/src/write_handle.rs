@@ -1,6 +1,7 @@
 //! File that is open for writing: published when it is closed, kept if the session breaks off.
 
 use std::ops::Range;
+use std::sync::{Arc, Weak};
 use std::time::Instant;
 
 use filegrid_auth::session_log::Operation;
@@ -40,6 +41,8 @@ pub(super) struct Upload {
     writer: Option<FileWriter>,
     /// Interrupted upload that this one continues.
     continued: Option<ContinuedUpload>,
+    /// Tells the store that the file is still open, so that its synced bytes stay out of the bin.
+    token: Arc<()>,
     /// Room for the file when the upload began; `None` before that.
     room: Option<UploadRoom>,
     /// Reason why the quota has refused a write. The file can then no longer be published.
@@ -63,6 +66,7 @@ impl Upload {
             mode,
             writer: None,
             continued: None,
+            token: Arc::default(),
             room: None,
             refusal: None,
             has_lost_write: false,
@@ -136,11 +140,11 @@ impl Upload {
 
     /// Ends the continued upload. Copies its content first, because the log drops its small blobs with it.
     async fn end_continued(&mut self) -> Result<(), Error> {
-        if self.continued.take().is_some() {
+        if let Some(own) = self.continued.take() {
             if let Some(writer) = &mut self.writer {
                 writer.consolidate().await?;
             }
-            self.target.end_interrupted().await?;
+            self.target.end_interrupted(Some(own)).await?;
         }
         Ok(())
     }
@@ -465,9 +469,10 @@ impl Upload {
         if !writer.is_changed() || self.is_removed {
             return Ok(());
         }
-        let mut synced = self.keep(writer).await;
+        let token = Some(Arc::downgrade(&self.token));
+        let mut synced = self.keep(writer, token.clone()).await;
         if matches!(synced, Err(Error::PreconditionFailed)) && self.copy_if_archived(writer).await? {
-            synced = self.keep(writer).await;
+            synced = self.keep(writer, token).await;
         }
         let Some(content) = synced? else {
             let text = "there is no room to keep what was written before the file is closed";
@@ -484,11 +489,18 @@ impl Upload {
     }
 
     /// Keeps the written content and returns it; `None` if there is no room for it.
-    async fn keep(&mut self, writer: &mut FileWriter) -> Result<Option<FileContent>, Error> {
+    async fn keep(
+        &mut self,
+        writer: &mut FileWriter,
+        synced_by: Option<Weak<()>>,
+    ) -> Result<Option<FileContent>, Error> {
         self.detach_if_ended(writer).await?;
         let new = writer.build_content().await?;
         let content = new.content.clone();
-        let is_kept = self.target.keep(new, self.base(), self.continued).await?;
+        let is_kept = self
+            .target
+            .keep(new, self.base(), self.continued, synced_by)
+            .await?;
         Ok(is_kept.then_some(content))
     }
 
@@ -500,7 +512,7 @@ impl Upload {
         let aborted = writer.abort().await;
         let is_useful = !self.is_removed && writer.is_changed() && writer.size() > 0 && writer.is_beginning();
         if aborted.is_ok() && is_useful && self.target.can_resume(self.base()) {
-            let kept = self.keep(&mut writer).await;
+            let kept = self.keep(&mut writer, None).await;
             log_unless_kept(&self.target.path, kept.map(|content| content.is_some()));
         }
     }

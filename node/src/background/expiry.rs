@@ -96,15 +96,14 @@ pub(super) async fn end_resumable_uploads(shard: &Background) -> Result<(), Erro
         let registry = shard.context.registry.current();
         let oldest_ms = trusted_clock::now().minus_ms(keep_ms).earliest_ms();
         let may_remove = |association| shard.context.registry.removal_hold(association).is_none();
-        let is_over = |(association, account): &(AssociationId, u64), interrupted_ms: i64| {
-            let account = registry.account(*association, *account);
-            interrupted_ms <= oldest_ms || (account.is_none() && may_remove(*association))
+        let lacks_account = |(association, account): &(AssociationId, u64)| {
+            registry.account(*association, *account).is_none() && may_remove(*association)
         };
         let mut done = Ok(());
         let is_deleted =
             |upload: &ResourceFacts| is_creator_deleted(&registry, upload) && may_remove(upload.association);
         for ((_, committer), cursor) in shard.committers.iter().zip(&mut cursors) {
-            done = done.and(committer.end_uploads(&is_over).await);
+            done = done.and(committer.end_uploads(&lacks_account, oldest_ms).await);
             done = done.and(committer.end_hopeless_uploads(cursor, &is_deleted).await);
         }
         Ok(done?)

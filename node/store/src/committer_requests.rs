@@ -202,7 +202,7 @@ impl Store {
             ResumableOp::Keep { content, .. }
             | ResumableOp::KeepInBin { content, .. }
             | ResumableOp::Publish { content, .. } => content.extents.as_slice(),
-            ResumableOp::End => &[],
+            ResumableOp::End { .. } => &[],
         };
         let pins = self.pin_large(extents.iter(), inline_blobs.iter().map(|blob| blob.id));
         let submission = Submission {

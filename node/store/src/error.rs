@@ -32,6 +32,11 @@ pub enum StoreError {
     /// Only used inside the store, which waits and retries.
     #[error("the next segment of the log is not ready; try again")]
     NotReady,
+    /// The change would end the upload with this key, whose synced bytes must go to the bin first.
+    ///
+    /// Only used inside the store, which moves them and retries.
+    #[error("synced bytes must go to the bin first; try again")]
+    Unrescued(Vec<u8>),
     /// No disk space is left for a write of this priority.
     #[error("no space left")]
     Full,
@@ -167,6 +172,7 @@ impl From<StoreError> for Error {
             | StoreError::Moving
             | StoreError::TooFewCopies
             | StoreError::NotReady
+            | StoreError::Unrescued(_)
             | StoreError::KeyInUse
             | StoreError::JobChanged => Self::Unavailable {
                 detail: error.to_string(),

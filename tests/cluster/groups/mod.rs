@@ -2,6 +2,7 @@
 
 mod backups;
 mod catch_up;
+mod confirmed_bytes;
 mod damage;
 mod failover;
 mod flows;

@@ -9,6 +9,7 @@ use russh::keys::ssh_key::certificate::Builder;
 use russh::keys::ssh_key::private::Ed25519Keypair;
 use russh::keys::{PrivateKey, PrivateKeyWithHashAlg, PublicKeyOrCertificate};
 use russh::{Channel, ChannelMsg};
+use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
 use crate::{Patience, Server};
@@ -428,6 +429,19 @@ impl Sftp {
         (names, pages)
     }
 
+    /// Makes the written bytes durable, and returns the status.
+    pub fn fsync(&mut self, open: &Open) -> u32 {
+        self.status(200, |out| {
+            put_string(out, b"fsync@openssh.com");
+            put_string(out, open);
+        })
+    }
+
+    /// Answers keepalives for some time, and sends no request.
+    pub fn stay_quiet(&self, time: Duration) {
+        self.runtime.block_on(async { tokio::time::sleep(time).await });
+    }
+
     /// Closes the connection without ending the session.
     pub fn drop_connection(self) {
         let Self { runtime, session, .. } = self;
@@ -464,4 +478,34 @@ fn told(kind: u8, reply: &[u8]) -> Result<(u64, u32), u32> {
     assert_eq!(kind, 105);
     let wanted = filegrid_sftp::attributes::AttrChanges::read(&mut fields).unwrap();
     Ok((wanted.size.unwrap(), wanted.mtime.unwrap()))
+}
+
+impl Server {
+    /// Waits until bin and history have the synced bytes of a path. Restores and returns them.
+    #[track_caller]
+    pub fn restore_synced(&self, path: &str) -> Vec<u8> {
+        let find = |route: &str, is_meant: &dyn Fn(&Value) -> bool| {
+            until(|| {
+                let page = self.ask(&self.token, "GET", route, &Value::Null).json();
+                page["items"]
+                    .as_array()?
+                    .iter()
+                    .find(|item| is_meant(item))
+                    .cloned()
+            })
+        };
+        let entry = find("/bin", &|entry| {
+            entry["path"] == path && entry["unconfirmed"] == true
+        });
+        let event = find("/history?types=transfer.failed", &|event| {
+            event["data"]["path"] == path && event["data"]["code"] == "unpublished"
+        });
+        assert_eq!(event["data"]["bytes"], entry["size"]);
+        assert_eq!(entry["deletedBy"], NAME);
+        let route = format!("/bin/{}/restore", entry["id"].as_str().unwrap());
+        let to = format!("{path}.synced");
+        let restored = self.json(&self.token, &route, &json!({ "to": to }));
+        assert_eq!(restored.status, 200, "{}", restored.text());
+        self.get(&to).body
+    }
 }

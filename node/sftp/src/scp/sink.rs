@@ -124,7 +124,7 @@ async fn take(
         appends: false,
     };
     let target = session.upload_target(path);
-    target.end_interrupted().await.map_err(Error::from)?;
+    target.end_interrupted(None).await.map_err(Error::from)?;
     let mut upload = Upload::new(target, mode);
     if let Err(error) = upload.make_room(Some(size)).await {
         session.note_refusal("upload", upload.path(), &error);

@@ -32,7 +32,7 @@ pub(super) struct ChangePins {
     pub _large: PinSet,
     /// Directory with copies that the change adds or publishes.
     pub _copy: Option<Rc<CopyPin>>,
-    /// Ends of the upload resource whose file the change publishes, and of its parts.
+    /// Ends of the upload whose content the change takes over, and of its parts.
     pub published: Vec<ResumableChange>,
 }
 
@@ -195,7 +195,7 @@ impl Committer {
         Ok(change)
     }
 
-    /// Runs an attempt to append, and retries while the log waits for a segment.
+    /// Runs an attempt to append, and retries while the log waits for a segment, or after a rescue.
     ///
     /// This slows down bursts that are faster than segments are made, instead of refusing them. `attempt` must
     /// repeat all its checks.
@@ -206,6 +206,7 @@ impl Committer {
         loop {
             match attempt() {
                 Err(StoreError::NotReady) => self.log.wait_for_segment().await,
+                Err(StoreError::Unrescued(key)) => Box::pin(self.rescue(&key)).await?,
                 done => return done,
             }
         }
@@ -254,6 +255,9 @@ impl Committer {
     ) -> Result<ReplyReceiver, StoreError> {
         let ResolvedChange { change, usage } = resolved;
         self.check_open(change.association)?;
+        let mut ended = self.resumable_uploads.borrow().ended_by(&change, &[]);
+        ended.retain(|key| pins.published.iter().all(|own| *own.key() != **key));
+        self.check_rescued(&ended, None)?;
         let sequence = self.sequence.get() + 1;
         let staged = pins.staged.iter().map(|staged| {
             let place = staged.pin.place(staged.id).ok_or_else(no_location)?;

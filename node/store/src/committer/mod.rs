@@ -27,6 +27,7 @@ mod residence;
 mod resumable;
 mod rules;
 mod space;
+mod synced_uploads;
 mod transaction;
 mod upload_resource;
 

@@ -3,6 +3,8 @@
 //! The committer validates in log order what an upload builds on. A blob is removed with its last reference, so
 //! nothing may be published or kept that refers to an upload which is about to end.
 
+use std::sync::Weak;
+
 use filegrid_base::trusted_clock;
 use filegrid_tree::{
     AssociationId, Command, FileContent, Id, Precondition, Protocol, Row, TreeError, TreePath, keys, lookup,
@@ -12,11 +14,15 @@ use futures::channel::oneshot;
 use super::commit::ChangePins;
 use super::consumer_rows::{ConsumerRow, encode_row};
 use super::queue::Queued;
+use super::synced_uploads::mark_of;
 use super::{Committer, InlineBlob, Submission};
 use crate::StoreError;
 use crate::log::{NewRecord, RecordKind, WritePriority};
 use crate::pins::PinSet;
 use crate::resumable::{self, ResumableChange, ResumableUpload, UploadOwner};
+
+/// Check of the keys of uploads that are about to end.
+type KeysCheck<'a> = dyn Fn(&[Vec<u8>]) -> Result<(), StoreError> + 'a;
 
 /// A command for the resumable upload of an account to a path.
 #[derive(Debug, Clone)]
@@ -40,6 +46,8 @@ pub enum ResumableOp {
         base: Option<u64>,
         /// ID of the upload that it continues.
         from: Option<Id>,
+        /// For an `fsync`, a token that lives as long as the file is open.
+        synced_by: Option<Weak<()>>,
     },
     /// Store an unconfirmed upload in the bin, if it fits without displacing an entry.
     KeepInBin {
@@ -62,7 +70,23 @@ pub enum ResumableOp {
         mtime: Option<i64>,
     },
     /// End the upload, if there is one.
-    End,
+    End {
+        /// ID of the upload that the client has open, and may discard although it is synced.
+        own: Option<Id>,
+    },
+}
+
+/// Returns the command that publishes content, unless the file has changed since version `base`.
+fn publish_command(path: &TreePath, content: FileContent, base: Option<u64>, mtime: Option<i64>) -> Command {
+    Command::Publish {
+        files: vec![filegrid_tree::NewFile {
+            path: path.clone(),
+            content,
+            base: base.map_or(Precondition::Absent, Precondition::Version),
+            mtime,
+        }],
+        make_parents: false,
+    }
 }
 
 impl Committer {
@@ -85,7 +109,12 @@ impl Committer {
             mut pins,
         } = submission;
         match op {
-            ResumableOp::Keep { content, base, from } => {
+            ResumableOp::Keep {
+                content,
+                base,
+                from,
+                synced_by,
+            } => {
                 let upload = self.new_upload(association, source.protocol, base, content)?;
                 let keep = || {
                     self.check_writable(WritePriority::Upload)?;
@@ -93,24 +122,29 @@ impl Committer {
                     let uploads = &self.resumable_uploads;
                     // The upload may build on the blobs of the file at its path.
                     let mut linked = upload.blobs();
+                    let mut is_synced = synced_by.is_some();
                     if let Some(known) = uploads.borrow().get(&key) {
                         linked.retain(|blob| !known.blobs.contains(blob));
+                        is_synced |= known.is_synced && from.is_some();
                     }
                     self.offloaded.check(&path.to_string(), &linked)?;
                     let owner = (association, account);
                     let evicted = uploads.borrow().find_evictions(&owner, &key, upload.row.size);
                     let Some(evicted) = evicted else { return Ok(None) };
                     let mut changes: Vec<_> = evicted.into_iter().map(ResumableChange::Ended).collect();
-                    changes.push(ResumableChange::Kept(key, upload.clone()));
+                    let mark = is_synced.then(|| mark_of(&source, &path));
+                    changes.push(ResumableChange::Kept(
+                        key,
+                        upload.clone().with_mark(mark.as_ref()),
+                    ));
                     self.check_upload_quota(association, &source, &changes)?;
-                    self.append_resumable(
-                        changes,
-                        Vec::new(),
-                        &inline_blobs,
-                        &mut pins,
-                        WritePriority::Upload,
-                    )
-                    .map(Some)
+                    self.check_rescued(changes.iter().map(ResumableChange::key), from)?;
+                    let priority = WritePriority::Upload;
+                    let applied =
+                        self.append_resumable(changes, Vec::new(), &inline_blobs, &mut pins, priority)?;
+                    let open_file = synced_by.clone().map(|file| (upload.id, file));
+                    uploads.borrow_mut().open_files.extend(open_file);
+                    Ok(Some(applied))
                 };
                 match self.when_fits(association, keep).await {
                     Ok(Some(applied)) => applied.await.map_err(|_| StoreError::Fenced)?,
@@ -142,21 +176,14 @@ impl Committer {
                 from,
                 mtime,
             } => {
-                let command = Command::Publish {
-                    files: vec![filegrid_tree::NewFile {
-                        path: path.clone(),
-                        content,
-                        base: base.map_or(Precondition::Absent, Precondition::Version),
-                        mtime,
-                    }],
-                    make_parents: false,
-                };
+                let command = publish_command(&path, content, base, mtime);
                 let mut pins = ChangePins {
                     _large: pins,
                     ..ChangePins::default()
                 };
                 let publish = || {
-                    self.resolve_key(association, account, &path, None, Some(from))?;
+                    let key = self.resolve_key(association, account, &path, None, Some(from))?;
+                    pins.published = vec![ResumableChange::Ended(key)];
                     self.submit(association, &source, &command, &inline_blobs, &mut pins)
                 };
                 let reply = self.when_fits(association, publish).await?;
@@ -164,29 +191,60 @@ impl Committer {
                 reply.await.map_err(|_| StoreError::Fenced)??;
                 self.wait_for_copies().await;
             }
-            ResumableOp::End => {
+            ResumableOp::End { own } => {
                 self.check_writable(WritePriority::Reclaim)?;
                 let key = self.resolve_key(association, account, &path, None, None)?;
-                self.end(vec![key]).await?;
+                self.end_after(vec![key], &|keys| self.check_rescued(keys, own))
+                    .await?;
             }
         }
         Ok(true)
     }
 
-    /// Ends the uploads for which `is_over` returns true.
+    /// Ends the uploads that no session has open, and that nobody will continue.
     ///
-    /// Its arguments are the account and the time of the interruption in Unix milliseconds.
+    /// These are the uploads of accounts for which `is_deleted` returns true, those that were interrupted by
+    /// `oldest_ms`, and synced changes of existing files.
     ///
     /// # Errors
     ///
     /// If the log is full or fenced.
-    pub async fn end_uploads(&self, is_over: &dyn Fn(&UploadOwner, i64) -> bool) -> Result<(), StoreError> {
-        let keys = self.resumable_uploads.borrow().find_expired(is_over);
-        self.end(keys).await
+    pub async fn end_uploads(
+        &self,
+        is_deleted: &dyn Fn(&UploadOwner) -> bool,
+        oldest_ms: i64,
+    ) -> Result<(), StoreError> {
+        let mut ownerless = Vec::new();
+        let mut abandoned = Vec::new();
+        for (key, owner, known) in self.resumable_uploads.borrow().closed() {
+            if is_deleted(&owner) {
+                ownerless.push(key.clone());
+            } else if known.kept_at <= oldest_ms || (known.is_synced && known.base.is_some()) {
+                abandoned.push((key.clone(), known.id));
+            }
+        }
+        for (key, id) in abandoned {
+            // A client may have begun another upload under that key meanwhile.
+            if self
+                .resumable_uploads
+                .borrow()
+                .get(&key)
+                .is_some_and(|known| known.id == id)
+            {
+                self.end(vec![key]).await?;
+            }
+        }
+        // Their association may be gone too, and must not get a bin again.
+        self.end_after(ownerless, &|_| Ok(())).await
     }
 
-    /// Ends the uploads under some keys that still exist.
+    /// Ends the uploads under some keys that still exist. Synced ones go to the bin.
     pub(super) async fn end(&self, keys: Vec<Vec<u8>>) -> Result<(), StoreError> {
+        self.end_after(keys, &|keys| self.check_rescued(keys, None)).await
+    }
+
+    /// Works like [`Self::end`] once the keys pass `check`.
+    async fn end_after(&self, keys: Vec<Vec<u8>>, check: &KeysCheck<'_>) -> Result<(), StoreError> {
         let known = |key: &&Vec<u8>| {
             self.resumable_uploads
                 .borrow()
@@ -194,8 +252,9 @@ impl Committer {
                 .is_some_and(|known| self.owns(known.association))
         };
         let end = || {
-            let known = keys.iter().filter(known).cloned();
-            let changes: Vec<_> = known.map(ResumableChange::Ended).collect();
+            let known: Vec<_> = keys.iter().filter(known).cloned().collect();
+            check(&known)?;
+            let changes: Vec<_> = known.into_iter().map(ResumableChange::Ended).collect();
             if changes.is_empty() {
                 return Ok(None);
             }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::{Bound, ControlFlow};
+use std::sync::Weak;
 
 use filegrid_tree::{AssociationId, BlobId, Change, DirId, Id, Op, Row, RowKind, View};
 
@@ -24,6 +25,8 @@ pub(crate) struct IndexEntry {
     pub base: Option<u64>,
     pub bytes: u64,
     pub kept_at: i64,
+    /// True if `fsync` has confirmed bytes of it.
+    pub is_synced: bool,
     pub blobs: Vec<BlobId>,
     /// Facts about an upload resource of a client.
     pub resource: Option<ResourceFacts>,
@@ -72,6 +75,7 @@ impl IndexEntry {
             base: upload.base,
             bytes: upload.row.size,
             kept_at: upload.row.mtime,
+            is_synced: upload.mark().is_some(),
             blobs: upload.blobs(),
             resource: None,
         }
@@ -85,6 +89,7 @@ impl IndexEntry {
             base: None,
             bytes: upload.row.size,
             kept_at: upload.row.mtime,
+            is_synced: false,
             blobs: upload.blobs(),
             resource: (!upload.info.is_held()).then(|| ResourceFacts::of(upload.association, &upload.info)),
         }
@@ -109,6 +114,8 @@ pub(crate) struct ResumableIndex {
     counts: HashMap<AssociationId, usize>,
     /// Uploads that end once the queued changes are applied.
     ending: HashSet<Id>,
+    /// Open files that have synced uploads. Sessions do not outlast their committer, so no row has these.
+    pub(crate) open_files: HashMap<Id, Weak<()>>,
     /// Bytes of all uploads, which count against quotas.
     pub(crate) totals: UploadTotals,
 }
@@ -177,6 +184,7 @@ impl ResumableIndex {
             }
             Some(resource)
         })?;
+        self.open_files.remove(&removed.id);
         let was_ending = self.ending.remove(&removed.id);
         self.totals.remove(removed.owner(), removed.bytes, was_ending);
         Some(removed)
@@ -329,16 +337,17 @@ impl ResumableIndex {
         outdated.map(|(key, _)| key).collect()
     }
 
-    /// Returns the keys of the uploads for which `is_over` returns true.
-    pub(crate) fn find_expired(&self, is_over: &dyn Fn(&UploadOwner, i64) -> bool) -> Vec<Vec<u8>> {
-        let owner = |key: &[u8], known: &IndexEntry| (known.association, account(key).unwrap_or(0));
+    /// Returns the uploads of accounts that no session has open, with their keys and owners.
+    pub(crate) fn closed(&self) -> impl Iterator<Item = (&Vec<u8>, UploadOwner, &IndexEntry)> {
+        let is_open = |id| {
+            self.open_files
+                .get(id)
+                .is_some_and(|file| file.strong_count() > 0)
+        };
         self.known
             .iter()
-            .filter(|(key, known)| {
-                !self.ending.contains(&known.id) && is_over(&owner(key, known), known.kept_at)
-            })
-            .map(|(key, _)| key.clone())
-            .collect()
+            .filter(move |(_, known)| !self.ending.contains(&known.id) && !is_open(&known.id))
+            .map(|(key, known)| (key, (known.association, account(key).unwrap_or(0)), known))
     }
 
     /// Returns the keys of up to `max` upload resources for which `is_over` returns true.

@@ -24,7 +24,9 @@ mod upload_resource;
 
 use std::borrow::Cow;
 
-use filegrid_tree::{AssociationId, BlobId, DirId, Fields, FileContent, FileRow, Id, Protocol, Row, RowKind};
+use filegrid_tree::{
+    AssociationId, BlobId, Deletion, DirId, Fields, FileContent, FileRow, Id, Protocol, Row, RowKind,
+};
 
 pub use self::index::ResourceFacts;
 pub use self::lookup::{OpenUpload, UploadState};
@@ -118,6 +120,20 @@ impl ResumableUpload {
     /// Returns the blobs that the upload refers to, each once.
     pub(super) fn blobs(&self) -> Vec<BlobId> {
         Row::File(self.row.clone()).blobs()
+    }
+
+    /// Returns the mark of an upload with bytes that `fsync` has confirmed.
+    pub(super) fn mark(&self) -> Option<Deletion> {
+        Row::File(self.row.clone()).deletion()
+    }
+
+    pub(super) fn with_mark(self, mark: Option<&Deletion>) -> Self {
+        let mut row = Row::File(self.row.clone());
+        row.set_deletion(mark);
+        match row {
+            Row::File(row) => Self { row, ..self },
+            Row::Dir(_) => self,
+        }
     }
 
     /// Encodes the value of the upload.

@@ -207,6 +207,7 @@ async fn take(store: &Store, step: &Step) -> Result<(), StoreError> {
                 content: stored.content.clone(),
                 base: version(store, path),
                 from: None,
+                synced_by: None,
             };
             let command = ResumableCommand {
                 account: *account,
@@ -232,7 +233,12 @@ async fn take(store: &Store, step: &Step) -> Result<(), StoreError> {
                 }
             } else {
                 let from = Some(upload.id);
-                ResumableOp::Keep { content, base, from }
+                ResumableOp::Keep {
+                    content,
+                    base,
+                    from,
+                    synced_by: None,
+                }
             };
             let command = ResumableCommand {
                 account: *account,
@@ -242,7 +248,8 @@ async fn take(store: &Store, step: &Step) -> Result<(), StoreError> {
             let done = store.commit_resumable(key, Protocol::Ftp, command, stored.inline_blobs);
             done.await.map(drop)
         }
-        Step::End(account, path) => match run_op(store, *account, path, ResumableOp::End).await {
+        Step::End(account, path) => match run_op(store, *account, path, ResumableOp::End { own: None }).await
+        {
             Err(StoreError::Tree(_)) => Ok(()),
             done => done.map(drop),
         },
@@ -402,6 +409,7 @@ fn continuing_an_ended_upload_is_refused() {
             content,
             base: None,
             from: None,
+            synced_by: None,
         };
         take(&store, &keep).await.unwrap();
         let (upload, _content) = store.open_resumable(key, 1, &parsed("/d/f")).unwrap().unwrap();
@@ -436,7 +444,18 @@ fn continuing_an_ended_upload_is_refused() {
             .await
             .unwrap();
         let from = None;
-        let kept = run_op(&store, 1, "/d/f", ResumableOp::Keep { content, base, from }).await;
+        let kept = run_op(
+            &store,
+            1,
+            "/d/f",
+            ResumableOp::Keep {
+                content,
+                base,
+                from,
+                synced_by: None,
+            },
+        )
+        .await;
         assert!(matches!(kept, Err(StoreError::Tree(_))));
     });
     life.pool.run_until(collect_garbage(&committer, 0)).unwrap();
@@ -463,22 +482,16 @@ fn an_account_keeps_so_many_and_all_of_it_ends_in_time() {
     assert_eq!(count(&rows), RESUMABLE_ACCOUNT_MAX_COUNT + 1);
     life.pool.run_until(async {
         committer
-            .end_uploads(&|(_, account), _| *account == 1)
+            .end_uploads(&|(_, account)| *account == 1, 0)
             .await
             .unwrap();
     });
     assert_eq!(count(&rows), 1);
     let now = filegrid_base::clock::now_ms();
     life.pool.run_until(async {
-        committer
-            .end_uploads(&|_, kept_at| kept_at < now - 60_000)
-            .await
-            .unwrap();
+        committer.end_uploads(&|_| false, now - 60_000).await.unwrap();
         assert_eq!(count(&rows), 1);
-        committer
-            .end_uploads(&|_, kept_at| kept_at <= now + 60_000)
-            .await
-            .unwrap();
+        committer.end_uploads(&|_| false, now + 60_000).await.unwrap();
         committer.remove_dead_blobs().await;
     });
     assert_eq!(count(&rows), 0);
