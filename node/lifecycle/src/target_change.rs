@@ -183,7 +183,7 @@ async fn run_check(
     new: Option<Resource>,
     sender: watch::Sender<Option<CheckResult>>,
 ) {
-    let guard = context.work.begin(Work::Change(old.id));
+    let guard = context.work.begin(Work::Change(old.id, old.revision));
     while context.work.is_running(Work::Commit(old.id)) {
         sleep(POLL).await;
     }

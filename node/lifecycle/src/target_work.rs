@@ -20,8 +20,8 @@ use crate::target_change::PendingChange;
 pub(crate) enum Work {
     /// A commit of files that refer to the target with this ID.
     Commit(Uuid),
-    /// A change of the target with this ID.
-    Change(Uuid),
+    /// A change of the target with this ID and revision. It outlasts that revision by a moment.
+    Change(Uuid, u64),
     /// A change that ends the use of a bucket by the mirror with this ID and revision.
     Release(Uuid, u64),
     /// A search for the lost files of this association.
@@ -113,7 +113,12 @@ impl LifecycleContext {
     #[must_use]
     pub fn refer_to(&self, association: AssociationId, target: &OpenTarget) -> Option<WorkGuard> {
         let guard = self.work.begin(Work::Commit(target.id));
-        if self.work.is_running(Work::Change(target.id)) {
+        let revision = self
+            .registrar
+            .current()
+            .usable_resource(association, target.id)?
+            .revision;
+        if self.work.is_running(Work::Change(target.id, revision)) {
             return None;
         }
         let present = self.targets.open_to_read(association, target.id).ok()?;
