@@ -11,12 +11,16 @@ times, and the node is killed five times. The association has no bin.
 After each kill, the owners of the disk, without "other", are compared with the space that the filesystem reports as
 used. At the end the script downloads and compares all files, and prints the bytes that the volume has written for each
 uploaded byte. `--filesystems ext4 --volumes 4` makes a short run.
+
+With `--whole-cameras`, twelve cameras take turns until the volume refuses a picture. Three times, the directory of one
+camera is then deleted into the bin, and two seconds later the other cameras send half of its bytes.
 """
 
 import argparse
 import ftplib
 import http.client
 import io
+import itertools
 import json
 import os
 import random
@@ -38,6 +42,12 @@ from typing import Any
 MIB = 1 << 20
 LOW_WATER_MIB = 32
 CAMERAS = 4
+FILLING_CAMERAS = 12
+PICTURE_BYTES = 300_000
+# Time in which a node notices a deletion, and lets uploads wait for its space.
+NOTICE_S = 2
+# Longer than the time for which uploads wait for space.
+FULL_S = 20
 # Part of the usable space that live files may take.
 LIVE_PART = 0.7
 # Number of times that the volume is written between two kills.
@@ -304,6 +314,41 @@ def measure(program: Path, kind: str, mib: int, volumes: int, only_pictures: boo
     return not refusals and not differing and max(errors) <= SPLIT_ERROR_MAX
 
 
+def measure_whole_cameras(program: Path, kind: str, mib: int) -> bool:
+    with volume(kind, mib) as mounted:
+        node = Node(program, mounted)
+        try:
+            node.admin("PATCH", f"/admin/associations/{node.keys['AssociationKey']}", {"binDays": 7})
+            names = [f"camera-{number}" for number in range(FILLING_CAMERAS)]
+            client, numbers = node.ftp(), itertools.count()
+
+            def upload() -> bool:
+                number = next(numbers)
+                path = f"{names[number % len(names)]}/{number}.jpg"
+                try:
+                    client.storbinary(f"STOR {path}", io.BytesIO(CONTENT[:PICTURE_BYTES]), MIB)
+                except ftplib.error_temp:
+                    return False
+                return True
+
+            for name in names:
+                client.mkd(name)
+            stored_count = sum(1 for _ in iter(upload, False))
+            refused_count, waits_s = 0, []
+            time.sleep(FULL_S)
+            for _ in range(3):
+                node.api("POST", "/api/delete", {"Filelist": [f"/{names.pop()}"]})
+                time.sleep(NOTICE_S)
+                for _ in range(stored_count // FILLING_CAMERAS // 2):
+                    begun = time.monotonic()
+                    refused_count += not upload()
+                    waits_s.append(time.monotonic() - begun)
+        finally:
+            node.kill()
+    print(f"| {kind} | {stored_count:,} | {len(waits_s):,} | {refused_count} | {max(waits_s):.1f} |", flush=True)
+    return refused_count == 0
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("program", type=Path, help="the program filegrid")
@@ -311,7 +356,13 @@ def main() -> int:
     parser.add_argument("--mib", type=int, default=1280, help="size of the volume")
     parser.add_argument("--volumes", type=int, default=20, help=f"times that it is written, from {VOLUMES_PER_KILL}")
     parser.add_argument("--pictures", action="store_true", help="send only pictures of 250 to 350 KB")
+    parser.add_argument("--whole-cameras", action="store_true", help="delete cameras from a full volume instead")
     options = parser.parse_args()
+    if options.whole_cameras:
+        print("| filesystem | pictures that fit | later uploads | refused | longest upload, s |")
+        print("|---|---:|---:|---:|---:|", flush=True)
+        results = [measure_whole_cameras(options.program, kind, options.mib) for kind in options.filesystems.split(",")]
+        return 0 if all(results) else 1
     if options.volumes < VOLUMES_PER_KILL:
         parser.error(f"--volumes must be at least {VOLUMES_PER_KILL}")
     print(

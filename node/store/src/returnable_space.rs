@@ -71,8 +71,11 @@ impl SpaceWait {
         self.begun = self.begun.max(space.0.lock().progressed_at.unwrap_or(self.begun));
     }
 
-    /// Returns true if the wait goes on.
+    /// Returns true if the wait goes on. It begins again if hope returns, as after a deletion.
     pub fn continues(&mut self, now: Instant, is_hopeful: bool) -> bool {
+        if is_hopeful && now - self.hopeful_at >= SPACE_DIP_MAX {
+            self.begun = now;
+        }
         if is_hopeful {
             self.hopeful_at = now;
         }
@@ -237,5 +240,19 @@ impl ReturnableSpace {
             }
             uring::sleep(SPACE_POLL).await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wait_is_limited_but_a_later_deletion_begins_another() {
+        let start = clock::monotonic();
+        let mut wait = SpaceWait::begin(start);
+        let continues = |second: &u64| wait.continues(start + Duration::from_secs(*second), *second >= 60);
+        let seconds = Vec::from_iter((0..100).filter(continues));
+        assert_eq!(seconds, Vec::from_iter((0..2).chain(60..75)));
     }
 }
