@@ -92,7 +92,7 @@ fn a_bucket_mirror_doubles_and_loses_nothing_between_two_releases() {
     cluster.wait_for_failback();
     *writes.lock().unwrap() = Some(Vec::new());
     first.post(&format!("{mirror}/refresh"));
-    first.wait_for("/bin?limit=1000", 101);
+    first.wait_for("/bin", 101);
     settle(&first);
     first.pay("of-new", "3");
     settle(&first);

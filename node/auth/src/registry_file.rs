@@ -63,6 +63,8 @@ pub(super) struct StoredRegistry {
     position: Option<RegistryPosition>,
     /// Length of `registry.json` in bytes.
     whole_bytes: u64,
+    /// True while `registry.json` lacks the cluster version, which earlier builds refuse.
+    lacks_version: bool,
 }
 
 impl StoredRegistry {
@@ -99,6 +101,7 @@ impl StoredRegistry {
             has_other: false,
             position: None,
             whole_bytes: 0,
+            lacks_version: false,
         }
     }
 
@@ -151,6 +154,7 @@ impl StoredRegistry {
         for change in &changes {
             if let RowChange::Put(Row::ClusterVersion(version)) = change {
                 mark_version(&self.path, *version)?;
+                self.lacks_version = true;
             }
         }
         let json = serde_json::to_vec(&Entry {
@@ -179,7 +183,7 @@ impl StoredRegistry {
     /// Returns true if `registry.json` should be rewritten, since changes are missing or take much space.
     pub(super) fn is_due(&self) -> bool {
         let most = (self.whole_bytes / REGISTRY_CHANGES_PART).max(REGISTRY_CHANGES_MIN_BYTES);
-        self.position.is_none() || self.has_other || self.bytes > most
+        self.position.is_none() || self.has_other || self.lacks_version || self.bytes > most
     }
 
     /// Returns true if `registry.json` alone has the whole registry.
@@ -200,6 +204,7 @@ impl StoredRegistry {
         }
         // Later changes follow the registry that is being written.
         self.position = Some(now);
+        self.lacks_version = false;
     }
 
     /// Ends a rewrite: removes the old change file. `bytes` is the new length of `registry.json`.
