@@ -1,7 +1,8 @@
 //! Tests of resumable uploads over SFTP.
 
+use filegrid_harness::limits::set_limits;
 use filegrid_harness::sftp::{
-    CREATE, NO_SUCH_FILE, OK, PUT, READ, Sftp, TRUNCATE, WRITE, account, server, server_with, until,
+    CREATE, FAILURE, NO_SUCH_FILE, OK, PUT, READ, Sftp, TRUNCATE, WRITE, account, server, server_with, until,
 };
 use filegrid_harness::{Server, random_bytes};
 use filegrid_sftp::field_reader::put_string;
@@ -140,6 +141,49 @@ fn a_file_that_was_synced_is_closed_like_any_other() {
 }
 
 #[test]
+fn a_database_finds_its_files_as_they_were_at_the_last_fsync() {
+    let server = server();
+    let mut content = random_bytes(200_000, 1);
+    server.put("/db", &content);
+    set_limits(&server, None, &json!({"maxBytes": 300_000}));
+    let mut mount = Sftp::start(&server);
+    let [database, journal] = ["/db", "/db-journal"].map(|path| mount.open(path, READ | WRITE | CREATE));
+    assert_eq!(mount.write(&journal, 0, b"old pages"), OK);
+    assert_eq!(mount.fsync(&journal), OK);
+    for at in [0, 100_000, 4096] {
+        content[at..at + 4].copy_from_slice(b"page");
+        assert_eq!(mount.write(&database, at as u64, b"page"), OK);
+        assert_eq!([mount.fsync(&database), mount.fsync(&database)], [OK; 2]);
+        assert!(server.get("/db").body == content);
+    }
+    assert_eq!(mount.write(&database, 8192, b"never synced"), OK);
+    mount.drop_connection();
+
+    let mut mount = Sftp::start(&server);
+    assert_eq!(server.get("/db-journal").status, 404);
+    let journal = mount.open("/db-journal", READ | WRITE | CREATE);
+    assert_eq!(mount.read(&journal, 0, 100).unwrap(), b"old pages");
+    assert_eq!(mount.close(&journal), OK);
+    assert_eq!(server.get("/db-journal").text(), "old pages");
+    assert!(mount.get("/db") == content);
+}
+
+#[test]
+fn fsync_fails_for_good_if_another_client_has_replaced_the_file() {
+    let server = server();
+    server.put("/db", b"monday");
+    let mut mount = Sftp::start(&server);
+    let open = mount.open("/db", WRITE);
+    assert_eq!(mount.write(&open, 0, b"sun"), OK);
+    server.put("/db", b"friday");
+    assert_eq!(
+        [mount.fsync(&open), mount.fsync(&open), mount.close(&open)],
+        [FAILURE; 3]
+    );
+    assert_eq!(server.get("/db").text(), "friday");
+}
+
+#[test]
 fn synced_bytes_go_to_the_bin_before_another_client_displaces_them() {
     let server = server();
     let mut mount = Sftp::start(&server);
@@ -155,11 +199,11 @@ fn synced_bytes_go_to_the_bin_before_another_client_displaces_them() {
             if !old.is_empty() {
                 server.put(&path, old.as_bytes());
             }
-            let open = mount.open(&path, WRITE | CREATE);
-            assert_eq!(mount.write(&open, old.len() as u64, b"tuesday"), OK);
+            let open = mount.open(&path, PUT);
+            assert_eq!(mount.write(&open, 0, b"tuesday"), OK);
             assert_eq!(mount.fsync(&open), OK);
             displace(&server, &mut other, &path);
-            assert_eq!(server.restore_synced(&path), format!("{old}tuesday").as_bytes());
+            assert_eq!(server.restore_synced(&path), b"tuesday");
         }
     }
 }

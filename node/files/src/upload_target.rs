@@ -2,8 +2,8 @@
 //!
 //! It publishes the content, or keeps the received part of an interrupted upload so that the account can resume.
 //!
-//! Over SFTP, only a write at the end of an interrupted upload resumes it. SFTP does not say why a client opens a file,
-//! and any other rule could publish half a file.
+//! Over SFTP, only a write at the end of an interrupted upload resumes it, unless `fsync` has confirmed that upload.
+//! SFTP does not say why a client opens a file, and any other rule could publish half a file.
 
 use std::fmt::Display;
 use std::sync::Weak;

@@ -253,7 +253,7 @@ impl Session {
             } => self.copy(id, (from, offset), length, (to, at)).await,
             Request::Fsync(handle) => {
                 let (upload, _) = self.handles.writer(handle).ok_or_else(no_handle)?;
-                upload.sync().await?;
+                upload.sync(|| self.flow.is_cut()).await?;
                 Ok(Some(SftpReply::ok(id)))
             }
             Request::ReadDir(handle) => {

@@ -1,4 +1,7 @@
 //! File that is open for writing: published when it is closed, kept if the session breaks off.
+//!
+//! `fsync` publishes a change in place too. A database must find its file as it was at the last `fsync`, or it would
+//! apply its journal to an older state.
 
 use std::ops::Range;
 use std::sync::{Arc, Weak};
@@ -133,7 +136,8 @@ impl Upload {
         };
         self.set_path(target.path);
         if was_continued {
-            self.sync().await?;
+            self.check_not_refused()?;
+            self.keep_synced().await?;
         }
         Ok(())
     }
@@ -299,14 +303,16 @@ impl Upload {
 
     /// Opens the existing content.
     ///
-    /// Only a write at the end of a resumable upload continues it. To all other operations it is no file.
+    /// Only a write at the end of a resumable upload continues it. To all other operations it is no file, unless
+    /// `fsync` has confirmed it.
     fn open_writer(&mut self, at: Option<u64>) -> Result<FileWriter, Error> {
         let files = &self.target.files;
         if self.mode.truncates {
             return Ok(FileWriter::new(files.clone(), None));
         }
+        let is_synced = self.target.resumable()?.is_some_and(|upload| upload.is_synced());
         if let Some((upload, received)) = self.target.open_resumable()?
-            && at == Some(received.row.size)
+            && (at == Some(received.row.size) || (is_synced && !self.mode.is_exclusive))
         {
             self.continued = Some(upload);
             return Ok(FileWriter::new(
@@ -348,6 +354,11 @@ impl Upload {
             }
             return Ok(());
         }
+        self.publish_changes(is_revoked).await
+    }
+
+    /// Publishes the content, and drops the writer.
+    async fn publish_changes(&mut self, is_revoked: impl Fn() -> bool) -> Result<(), Error> {
         self.writer(self.resume_offset()?)?;
         let Some(mut writer) = self.writer.take() else {
             return Ok(());
@@ -454,9 +465,22 @@ impl Upload {
         Ok(self.target.publish(new, base, self.mtime).await?)
     }
 
-    /// Makes the written bytes durable, by keeping them like those of an interrupted upload.
-    pub(super) async fn sync(&mut self) -> Result<(), Error> {
+    /// Makes the written bytes durable. Publishes them only if they change an existing file in place.
+    pub(super) async fn sync(&mut self, is_revoked: impl Fn() -> bool) -> Result<(), Error> {
         self.check_not_refused()?;
+        let is_in_place = self.base().is_some() && !self.mode.truncates && !self.is_removed;
+        if !is_in_place || !self.is_changed() {
+            return self.keep_synced().await;
+        }
+        // The next operation opens the file again, and would not find the bytes of a failed attempt.
+        let published = self.publish_changes(is_revoked).await;
+        self.has_lost_write = published.is_err();
+        self.mode.version = self.target.version()?.or(self.mode.version);
+        published
+    }
+
+    /// Keeps the written bytes like those of an interrupted upload.
+    async fn keep_synced(&mut self) -> Result<(), Error> {
         let Some(mut writer) = self.writer.take() else {
             return Ok(());
         };

@@ -2,6 +2,7 @@
 
 use std::any::Any;
 use std::io::Write as _;
+use std::time::Duration;
 
 use filegrid_harness::ftp::Ftp;
 use filegrid_harness::sftp::{CREATE, NAME, OK, PUT, Sftp, WRITE, account};
@@ -122,7 +123,8 @@ impl Upload {
         let found = match self.way {
             _ if end == End::Close => node.get(&self.path).body,
             Way::FtpRest | Way::FtpAppe => node.get(&self.path).body,
-            Way::SftpInPlace | Way::SftpAnew if self.has_existed => {
+            Way::SftpInPlace if self.has_existed => node.get(&self.path).body,
+            Way::SftpAnew if self.has_existed => {
                 let synced = node.restore_synced(&self.path);
                 assert_eq!(node.get(&self.path).body, OLD, "{}", self.path);
                 synced
@@ -160,7 +162,7 @@ impl Drop for FtpClient {
     fn drop(&mut self) {
         drop(self.0.take());
         // The node trusts a data connection that ends at once.
-        std::thread::sleep(std::time::Duration::from_millis(60));
+        std::thread::sleep(Duration::from_millis(60));
         drop(self.1.take());
     }
 }
@@ -234,4 +236,18 @@ fn confirmed_bytes_survive_a_kill() {
 #[ignore = "slow"]
 fn confirmed_bytes_survive_a_failover() {
     confirmed_bytes_survive(End::Failover);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_quiet_session_at_another_node_lasts_as_long_as_its_file_is_open() {
+    let cluster = Cluster::replicated(2, &SETTINGS);
+    account(&cluster.nodes[1], NAME, "/", "RW");
+    let mut sftp = Sftp::start(&cluster.nodes[1]);
+    let open = sftp.open("/f", PUT);
+    assert_eq!(sftp.write(&open, 0, OLD), OK);
+    sftp.stay_quiet(Duration::from_secs(16));
+    assert_eq!(sftp.close(&open), OK);
+    assert_eq!(cluster.nodes[0].get("/f").body, OLD);
+    assert!(sftp.has_ended());
 }

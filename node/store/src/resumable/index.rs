@@ -75,7 +75,7 @@ impl IndexEntry {
             base: upload.base,
             bytes: upload.row.size,
             kept_at: upload.row.mtime,
-            is_synced: upload.mark().is_some(),
+            is_synced: upload.is_synced(),
             blobs: upload.blobs(),
             resource: None,
         }

@@ -122,6 +122,12 @@ impl ResumableUpload {
         Row::File(self.row.clone()).blobs()
     }
 
+    /// Returns true if `fsync` has confirmed bytes of the upload.
+    #[must_use]
+    pub fn is_synced(&self) -> bool {
+        self.mark().is_some()
+    }
+
     /// Returns the mark of an upload with bytes that `fsync` has confirmed.
     pub(super) fn mark(&self) -> Option<Deletion> {
         Row::File(self.row.clone()).deletion()
