@@ -213,7 +213,7 @@ impl Api {
             {
                 return Ok(());
             }
-            if accounts::needs_tree(exchange, &principal)
+            if accounts::needs_tree(exchange, &registry.current(), &principal)
                 && let Ok(Some(node)) = self.remote_home(exchange, &principal).await
             {
                 let relayed = Box::pin(relay_request(&self.node_pool, node, exchange)).await;

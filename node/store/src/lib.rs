@@ -115,7 +115,7 @@ pub use self::committer::{
     KeyUse, Mover, Placeholder, PlaceholderSearch, Residence, ResidenceState, ResumableCommand, ResumableOp,
     ShareLimits, ShareUsage, SpareSearch, StagedBlob, StoredResult, Submission, TailCursor, TailRead,
     UploadCommand, UploadLink, UploadOp, UploadReply, check_link, check_restrictions, collect_garbage,
-    ended_link_row, forgotten_share_row, forgotten_uses_row, share_usage, uses_forgotten_at,
+    ended_link_row, find_opened, forgotten_share_row, forgotten_uses_row, share_usage, uses_forgotten_at,
 };
 pub use self::committer_requests::{CommitterRequest, CommitterSender, DownloadCount, Spawn};
 pub use self::consumer::Consumer;

@@ -13,6 +13,7 @@ use serde::de::IntoDeserializer as _;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::request::body;
+use crate::{Api, shown_root};
 
 /// Folder in a request or response.
 #[derive(Deserialize, Serialize)]
@@ -207,4 +208,22 @@ pub(super) fn refuse_redirection(
             "cannot remove or redirect the folder {name}: you do not reach its directory; ask an administrator who does"
         )))
     })
+}
+
+/// Refuses new rights for a directory that has left a restriction which the account keeps.
+pub(super) fn refuse_opening(
+    api: &Api,
+    caller: &Principal,
+    account: &Account,
+    new: &AccountView,
+) -> Result<(), Error> {
+    let Some((restricted, moved, right)) = api.gate.find_opened(account, new)? else {
+        return Ok(());
+    };
+    let [restricted, moved] =
+        [restricted, moved].map(|path| shown_root(caller, path.as_str()).unwrap_or_default().to_owned());
+    Err(Error::Conflict(format!(
+        "the account would get the right {right} for {moved}, which was moved there from its restricted folder \
+         {restricted}; restrict the new path too, or remove the old folder to open it"
+    )))
 }

@@ -262,6 +262,13 @@ impl Api {
         let is_empty = |path: &TreePath| is_empty(&self.gate, &principal, path);
         refuse_redirection(&principal, (&account, &change), &is_empty)?;
         guards.pin(&principal, &account, &mut change);
+        let access = change.access.unwrap_or(account.access);
+        let rights = account.file_rights.with(
+            &change.file_rights,
+            change.access.filter(|new| *new != account.access),
+        );
+        let view = rights.view(access, change.chroot.as_ref().unwrap_or(&account.chroot))?;
+        folders::refuse_opening(self, &principal, &account, &view)?;
         let command = RegistryCommand::UpdateAccount {
             association,
             id,
@@ -329,17 +336,19 @@ impl Api {
     }
 }
 
-/// Returns true if a request may remove a folder of the caller.
+/// Returns true if a request may remove a folder of the caller, or open a restricted directory.
 ///
-/// Only the home node knows what that covers.
-pub(crate) fn needs_tree(exchange: &mut Exchange, caller: &Principal) -> bool {
+/// Only the home node knows what that folder covers, and where that directory is.
+pub(crate) fn needs_tree(exchange: &mut Exchange, registry: &Registry, caller: &Principal) -> bool {
+    let state = registry.association_state(caller.association);
+    let has_restrictions = state.is_some_and(|state| state.has_restricted_paths());
     let covers = caller
         .view
         .as_ref()
         .is_some_and(|view| view.covered_paths().next().is_some());
     let is_change = exchange.head().method() == "PATCH"
         || (is_preview(exchange) && exchange.head().path().ends_with("/dependents"));
-    covers && is_change && exchange.log().operation == "accounts"
+    (covers || has_restrictions) && is_change && exchange.log().operation == "accounts"
 }
 
 pub(crate) fn account_id(text: &str) -> Result<u64, Error> {

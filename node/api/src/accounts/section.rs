@@ -10,7 +10,7 @@ use filegrid_common::registry::{
 use futures::future::LocalBoxFuture;
 use serde_json::{Value, json};
 
-use super::folders::refuse_redirection;
+use super::folders::{refuse_opening, refuse_redirection};
 use super::request::AccountRequest;
 use super::{CallerGuards, FileRightsJson, RestrictionsJson, check_change, check_new, limit_to_caller};
 use crate::configurations::section::{Draft, Section, SectionContext, WantedObject, foreign_row};
@@ -103,6 +103,21 @@ impl Section for AccountSection {
         context.principal.require(Scope::AccountDelete)?;
         let (association, id) = (account.association, account.id);
         Ok(RegistryCommand::DeleteAccount { association, id })
+    }
+
+    fn check_change<'a>(
+        &'a self,
+        context: &'a SectionContext<'a>,
+        _: &'a Registry,
+        old: &'a Row,
+        new: Option<&'a Row>,
+    ) -> LocalBoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let (Row::Account(old), Some(Row::Account(new))) = (old, new) else {
+                return Ok(());
+            };
+            refuse_opening(context.api, context.caller, old, &new.view()?)
+        })
     }
 
     fn complete<'a>(

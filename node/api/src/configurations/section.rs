@@ -66,7 +66,7 @@ pub(crate) trait Section {
         Ok(())
     }
 
-    /// Refuses a change that would lose data. `new` is `None` for a deletion. A dry run skips it.
+    /// Refuses a change that would lose or expose data. `new` is `None` for a deletion. A dry run skips it.
     fn check_change<'a>(
         &'a self,
         _: &'a SectionContext<'a>,

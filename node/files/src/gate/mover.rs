@@ -1,14 +1,15 @@
-//! The user of a move or restore, for the committer's check that no restriction is lifted.
+//! Checks that no restriction is lifted: by the user of a move or restore, or by a change of folders.
 
 use std::fmt;
 use std::sync::Arc;
 
 use filegrid_auth::{RegistryCache, Scope};
+use filegrid_base::error::Error;
 use filegrid_common::registry::{Account, AccountView, Registry, Rights};
 use filegrid_store::Mover;
-use filegrid_tree::Command;
+use filegrid_tree::{Command, TreePath};
 
-use super::UserFiles;
+use super::{Gate, UserFiles};
 
 struct MovingUser {
     registry: Arc<RegistryCache>,
@@ -50,5 +51,24 @@ impl UserFiles {
             registry: Arc::clone(self.gate().registry()),
             view: self.has(Scope::AccountList).then(view),
         }))
+    }
+}
+
+impl Gate {
+    /// See [`filegrid_store::find_opened`]. Only the home node of the account finds anything.
+    ///
+    /// # Errors
+    ///
+    /// If the tree cannot be read.
+    pub fn find_opened(
+        &self,
+        account: &Account,
+        new: &AccountView,
+    ) -> Result<Option<(TreePath, TreePath, &'static str)>, Error> {
+        Ok(filegrid_store::find_opened(
+            self.store().view().as_ref(),
+            account,
+            new,
+        )?)
     }
 }

@@ -85,7 +85,7 @@ pub use self::rules::claims::Claimant;
 pub use self::rules::idempotency::{IdempotencyKey, KeyUse, StoredResult};
 pub use self::rules::job_record::JobRecord;
 pub use self::rules::links::{UploadLink, check_link, ended_link_row, forgotten_uses_row, uses_forgotten_at};
-pub use self::rules::restricted::{Mover, check_restrictions};
+pub use self::rules::restricted::{Mover, check_restrictions, find_opened};
 pub use self::rules::shares::{ShareLimits, ShareUsage, forgotten_share_row, share_usage};
 pub use self::upload_resource::{UploadCommand, UploadOp, UploadReply};
 

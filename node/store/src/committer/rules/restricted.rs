@@ -1,4 +1,4 @@
-//! Refuses moves and restores that would lift a restriction of an account.
+//! Refuses moves, restores and changes of folders that would lift a restriction of an account.
 //!
 //! The registry knows a restriction by its path. A directory that a move takes away from that path gets a mark, and
 //! each directory above it gets a signpost. A later move follows the signposts below the moved directory, so it reads
@@ -24,14 +24,14 @@ use std::sync::Arc;
 use filegrid_common::cluster_version::Level;
 use filegrid_common::registry::{Account, AccountView, AssociationState, Registry};
 use filegrid_tree::{
-    AssociationId, CHANGE_MAX_BYTES, Change, Command, DirId, Op, PurgedEntry, ROOTS, Row, RowRef, TreeError,
-    TreePath, View, keys, root_name,
+    AssociationId, CHANGE_MAX_BYTES, Change, Command, DirId, Id, Op, PurgedEntry, ROOTS, Row, RowRef,
+    TreeError, TreePath, View, keys, root_name,
 };
 
 use crate::committer::transaction::Transaction;
 use crate::limits::RESTRICTION_STEPS_MAX_COUNT;
 use crate::moves::owned_rows::with_prefix;
-use crate::{ChangeSource, Consumer, StoreError};
+use crate::{ChangeSource, Consumer, DirectoryPlace, StoreError, place_of};
 
 /// Upper estimate of the bytes that a row needs in the log besides its key and value.
 const ROW_OVERHEAD_BYTES: usize = 48;
@@ -180,6 +180,53 @@ pub fn check_restrictions(
         return Err(TreeError::TooLarge.into());
     }
     Ok(replay.rows)
+}
+
+/// Returns a restricted path whose directory has moved to where a new view gives further rights.
+///
+/// Returns the present path and such a right too. A view that drops the restriction itself opens nothing.
+///
+/// # Errors
+///
+/// If the tree cannot be read.
+pub fn find_opened(
+    tree: &dyn View,
+    account: &Account,
+    new: &AccountView,
+) -> Result<Option<(TreePath, TreePath, &'static str)>, StoreError> {
+    let old = account
+        .view()
+        .map_err(|error| StoreError::Bug(error.to_string()))?;
+    let (first, end) = with_prefix(Consumer::Restricted.key(&[account.association.as_bytes()]));
+    let mut marked = Vec::new();
+    tree.scan(&first, &end, &mut |key, value| {
+        let directory = key.get(first.len()..).and_then(|id| id.try_into().ok());
+        if let Some((directory, mark)) = directory.zip(serde_json::from_slice::<Mark>(value).ok()) {
+            let own = mark.into_iter().filter(|(_, ids)| ids.contains(&account.id));
+            marked.extend(own.map(|(key, _)| (Id(directory), key)));
+        }
+        ControlFlow::Continue(())
+    })?;
+    for (directory, key) in marked {
+        let (restricted, file) = split_mark_key(&key);
+        let (Some(restricted), DirectoryPlace::Tree(_, names)) =
+            (present_path(new, restricted), place_of(tree, directory)?)
+        else {
+            continue;
+        };
+        let path = TreePath::from_walk(&names.join("/")).join(&TreePath::from_walk(file));
+        let allowed = new
+            .rights_at(restricted.as_str())
+            .or(old.rights_at(path.as_str()));
+        if let Some(right) = new
+            .rights_at(path.as_str())
+            .iter()
+            .find(|right| !allowed.has(*right))
+        {
+            return Ok(Some((restricted.clone(), path, right.name())));
+        }
+    }
+    Ok(None)
 }
 
 /// Splits a key of a mark into the restricted path and the name of the file; empty for a directory.
