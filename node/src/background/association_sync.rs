@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use filegrid_base::error::Error;
 use filegrid_base::trusted_clock::TrustedTime;
-use filegrid_common::registry::{Registry, RegistryCommand};
+use filegrid_common::registry::{Association, Registry, RegistryCommand};
 use filegrid_store::{Committer, Consumer, Submission};
-use filegrid_tree::{AssociationId, Command, Protocol, RowKind, TreePath};
+use filegrid_tree::{AssociationId, Command, Protocol, Row, RowKind, TreePath, list_dir, lookup};
 
 use super::Background;
 use crate::limits::ASSOCIATION_SYNC_INTERVAL_MS;
@@ -24,7 +24,7 @@ pub(super) async fn follow_registry(shard: &Background) -> Result<(), Error> {
         let registry = shard.context.registrar.current();
         let position = Some(registry.position());
         if done != position {
-            process(shard, &registry, &mut rooted).await?;
+            process(shard, &registry, &mut rooted, done.is_none()).await?;
             done = position;
         }
         Ok(())
@@ -38,6 +38,7 @@ async fn process(
     shard: &Background,
     registry: &Registry,
     rooted: &mut BTreeSet<AssociationId>,
+    is_start: bool,
 ) -> Result<(), Error> {
     let (node, mut result) = (shard.context.cluster.node(), Ok(()));
     rooted.retain(|key| registry.association_state(*key).is_some());
@@ -59,13 +60,36 @@ async fn process(
             // The hold may end without a change of the registry.
             result = Err(Error::moving());
         } else if association.retired {
+            rooted.remove(&key);
             delete(shard, key, *log, committer).await?;
         } else if !rooted.contains(&key) {
+            if has_inherited_root(shard, association, is_start)? {
+                let compare = RegistryCommand::Compare { node };
+                shard.context.registrar.submit(compare).await?;
+            }
             committer.ensure_root(key).await?;
             rooted.insert(key);
         }
     }
     result
+}
+
+/// Returns true if a deleted association with the same key has left its root, and that may be news.
+///
+/// The members have forgotten that row, and list nothing until a comparison sends it again.
+fn has_inherited_root(shard: &Background, association: &Association, is_start: bool) -> Result<bool, Error> {
+    let (view, mut is_empty) = (shard.store.view(), true);
+    let Some(Row::Dir(root)) = lookup(view.as_ref(), association.key, &TreePath::root())? else {
+        return Ok(false);
+    };
+    if Some(root.created_at) >= association.created_at {
+        return Ok(false);
+    }
+    list_dir(view.as_ref(), root.id, None, &mut |_, _| {
+        is_empty = false;
+        ControlFlow::Break(())
+    })?;
+    Ok(is_empty || !is_start)
 }
 
 /// Deletes the files of an association, then the association.
