@@ -31,4 +31,5 @@ pub mod target_url;
 pub mod tasks;
 pub mod text_file;
 pub mod threads;
+pub mod typed_time;
 pub mod unique_names;
