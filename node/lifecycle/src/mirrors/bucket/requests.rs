@@ -233,6 +233,10 @@ impl Bucket {
                 .cache
                 .remote
                 .relocate(self.files.association, &object, &held);
+            // With the same entity tag, a restore finds the copy although its last round names the old key.
+            if held.etag != object.etag {
+                self.wait_for_round().await;
+            }
             Ok(())
         };
         match self.with_held(seen, relocate_all).await {
@@ -246,6 +250,13 @@ impl Bucket {
                 )))
             }
             held => held,
+        }
+    }
+
+    async fn wait_for_round(&self) {
+        let (rounds, moment) = (self.context.rounds.get(), clock::monotonic());
+        while rounds.is_some_and(|rounds| !rounds.flush_for(&self.files, moment)) {
+            tokio::time::sleep(crate::saved_rounds::ROUND_POLL).await;
         }
     }
 
