@@ -16,10 +16,12 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from bucket_stores import BUCKET, GeneratedListing, MemoryStore
+from bucket_stores import BUCKET, GeneratedListing, MemoryStore, Reply
 from buckets import STORED, TIMEOUT_S, USER, BucketNode, Table, Workplace, cpu_s_of, target_at
 
-ROUNDS_PREFIX, BACKUPS_PREFIX = ".filegrid/state/", ".filegrid/backups/"
+ROUNDS_PREFIX = ".filegrid/state/"
+# A week with a change in each round, and a replaced file in each second.
+WEEK_ROUNDS, WEEK_CONTENTS, SERIES_ROUNDS = 60_480, 604_800, 1250
 CHANGES = 100
 UPLOADS, UPLOAD_BYTES = 10_000, 4096
 TINY_DIVISOR = 200
@@ -57,14 +59,13 @@ def protect(node: BucketNode, store: MemoryStore) -> None:
 def measured_round(table: Table, row: str, node: BucketNode, store: MemoryStore) -> Iterator[None]:
     """Measures an action together with the backup that it causes."""
     node.take_peak_mib()
-    cpu_s, prefixes = node.cpu_s(), {"bytes of rounds": ROUNDS_PREFIX, "bytes of .backup files": BACKUPS_PREFIX}
-    before = {name: store.received_below(prefix) for name, prefix in prefixes.items()}
+    cpu_s, before = node.cpu_s(), store.received_below(ROUNDS_PREFIX)
     yield
     node.wait_until_idle()
     wait_until_saved(node)
     node.wait_until_idle()
-    sent = {name: store.received_below(prefix) - before[name] for name, prefix in prefixes.items()}
-    table.add(row, {**sent, "CPU, s": node.cpu_s() - cpu_s, "peak MiB": node.take_peak_mib()})
+    sent = store.received_below(ROUNDS_PREFIX) - before
+    table.add(row, {"bytes of rounds": sent, "CPU, s": node.cpu_s() - cpu_s, "peak MiB": node.take_peak_mib()})
 
 
 def lose_and_restore(place: Workplace, node: BucketNode, store: MemoryStore) -> dict[str, float]:
@@ -122,6 +123,43 @@ def restore(place: Workplace) -> None:
                 raise RuntimeError(f"the restored node has {found} of {files} files")
 
 
+def imitate_week(place: Workplace, association: str) -> dict[str, Reply]:
+    """Returns the objects that a busy week leaves. A restore of a later state lists them, but reads none."""
+    empty, begun_ms = Reply(200, b"", 'ETag: "0"\r\n'), int(time.time() - 7 * 86_400) * 1000
+    rounds = (divmod(number, SERIES_ROUNDS) for number in range(place.scaled(WEEK_ROUNDS)))
+    keys = [f"{ROUNDS_PREFIX}{association}/{begun_ms + 2 * series:015}/{number:08}" for series, number in rounds]
+    versions = (begun_ms * 1000 + second * 1_000_000 for second in range(place.scaled(WEEK_CONTENTS)))
+    keys += [f"{association}/.filegrid/contents/{version}-00000000" for version in versions]
+    return dict.fromkeys(keys, empty)
+
+
+def week(place: Workplace) -> None:
+    count, table = place.scaled(1_000_000), Table("restore")
+    with GeneratedListing(STORED, count) as listing, MemoryStore() as store, place.node() as node:
+        add_tenant(node)
+        node.attach(listing.port)
+        protect(node, store)
+        place.upload(node.ports["sftp"], USER, CHANGES, UPLOAD_BYTES)
+        wait_until_saved(node)
+        node.kill()
+        newest, data = dict(store.objects), place.disk / "restored"
+        command = [str(place.program), "restore", f"--data={data}", f"--secrets-key={node.data / 'secrets.key'}"]
+        command += [
+            f"--from=s3://{BUCKET}",
+            *(f"--set={name}={value}" for name, value in target_at(store.port).items()),
+        ]
+        buckets = {"newest state": newest, "with a week": newest | imitate_week(place, node.keys["AssociationKey"])}
+        for _ in range(place.rounds):
+            for name, objects in buckets.items():
+                store.objects, store.sorted_keys, begun = objects, sorted(objects), time.monotonic()
+                report = subprocess.run(command, env=place.variables(), check=True, capture_output=True, text=True)
+                table.add(name, {"objects": len(objects), "command, s": time.monotonic() - begun})
+                if f": {count + CHANGES} files" not in report.stdout:
+                    raise RuntimeError(f"the restore lacks files: {report.stdout}")
+                shutil.rmtree(data)
+    table.show()
+
+
 def upload_once(place: Workplace, contender: str) -> dict[str, float]:
     count = place.scaled(UPLOADS)
     with MemoryStore() as store, place.node() as node:
@@ -160,7 +198,7 @@ def uploads(place: Workplace) -> None:
     table.show()
 
 
-PARTS: dict[str, Callable[[Workplace], None]] = {"restore": restore, "uploads": uploads}
+PARTS: dict[str, Callable[[Workplace], None]] = {"restore": restore, "week": week, "uploads": uploads}
 
 
 def main() -> None:
@@ -168,7 +206,7 @@ def main() -> None:
     parser.add_argument("program", type=Path, help="the program filegrid")
     parser.add_argument("parts", nargs="*", help=f"some of {', '.join(PARTS)}; by default all")
     parser.add_argument("--loadtest", type=Path, help="the program loadtest; by default beside filegrid")
-    parser.add_argument("--rounds", type=int, default=3, help="turns of each contender in the part uploads")
+    parser.add_argument("--rounds", type=int, default=3, help="turns of each contender in the parts week and uploads")
     parser.add_argument("--tiny", action="store_true", help="one turn with few files, to check that the parts work")
     options = parser.parse_intermixed_args()
     if options.rounds < 1 or not set(options.parts) <= set(PARTS):

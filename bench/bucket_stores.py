@@ -1,5 +1,6 @@
 """Object stores for benchmarks: MinIO behind a counting proxy, a generated listing, and a bucket in memory."""
 
+import bisect
 import fcntl
 import itertools
 import os
@@ -212,6 +213,8 @@ class MemoryStore(CountingServer):
     def __init__(self) -> None:
         self.objects: dict[str, Reply] = {}
         self.parts: dict[str, dict[int, bytes]] = {}
+        # The keys in their order; empty after a change.
+        self.sorted_keys: list[str] = []
         self.received_bytes: Counter[str] = Counter()
         super().__init__(MemoryConnection)
 
@@ -223,6 +226,8 @@ class MemoryStore(CountingServer):
         self.received_bytes[key] += len(body)
         if "list-type" in query:
             return Reply(200, self.listing(query).encode())
+        if method not in ("GET", "HEAD"):
+            self.sorted_keys = []
         if method == "DELETE":
             (self.parts if "uploadId" in query else self.objects).pop(key, None)
             return Reply(204)
@@ -251,10 +256,14 @@ class MemoryStore(CountingServer):
         return Reply(200, result.encode() if method == "POST" else b"", fields)
 
     def listing(self, query: dict[str, str]) -> str:
-        """Returns all entries in one page, with the present time."""
-        prefix, after = query.get("prefix", ""), query.get("start-after", "")
+        """Returns a page of a thousand keys, or with a delimiter all entries. Each has the present time."""
+        prefix, after = query.get("prefix", ""), query.get("continuation-token", query.get("start-after", ""))
+        self.sorted_keys = self.sorted_keys or sorted(self.objects)
+        first = max(bisect.bisect_left(self.sorted_keys, prefix), bisect.bisect_right(self.sorted_keys, after))
+        page = self.sorted_keys[first : None if "delimiter" in query else first + 1000]
+        keys = [key for key in page if key.startswith(prefix)]
         entries: dict[str, str] = {}
-        for key in sorted(key for key in self.objects if key.startswith(prefix) and key > after):
+        for key in keys:
             name, slash, _ = key.removeprefix(prefix).partition("/")
             if slash and "delimiter" in query:
                 entries[f"{name}/"] = f"<CommonPrefixes><Prefix>{prefix}{name}/</Prefix></CommonPrefixes>"
@@ -264,7 +273,10 @@ class MemoryStore(CountingServer):
                     f"<Contents><Key>{key}</Key><Size>{len(body)}</Size><ETag>{fields.split()[1]}</ETag>"
                     f"<LastModified>{time.strftime('%FT%TZ', time.gmtime())}</LastModified></Contents>"
                 )
-        return f"<ListBucketResult><IsTruncated>false</IsTruncated>{''.join(entries.values())}</ListBucketResult>"
+        end = "<IsTruncated>false</IsTruncated>"
+        if len(keys) == 1000 and "delimiter" not in query:
+            end = f"<IsTruncated>true</IsTruncated><NextContinuationToken>{keys[-1]}</NextContinuationToken>"
+        return f"<ListBucketResult>{end}{''.join(entries.values())}</ListBucketResult>"
 
 
 class MemoryConnection(socketserver.StreamRequestHandler):

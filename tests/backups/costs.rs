@@ -1,4 +1,4 @@
-//! Backups upload only what has changed, and what no bucket contains yet.
+//! Backups upload only what has changed, and what no archive or bucket mirror has.
 
 use std::process::Command;
 
@@ -75,15 +75,10 @@ fn evicting_node() -> Server {
 #[ignore = "slow"]
 fn each_content_is_uploaded_once_and_comes_back() {
     let (bucket, own, node) = (Bucket::start(), Bucket::start(), evicting_node());
-    let elsewhere = [
-        "/mirrored/a",
-        "/archived/a",
-        "/evicted/a",
-        "/mirrored/later",
-        "/evicted/later",
-    ];
-    put(&node, &elsewhere[..3]);
-    put(&node, &["/plain/a", "/mirrored/deleted"]);
+    let elsewhere = ["/archived/a", "/evicted/a", "/evicted/later"];
+    let mirrored = ["/mirrored/a", "/mirrored/later"];
+    put(&node, &elsewhere[..2]);
+    put(&node, &["/plain/a", "/mirrored/deleted", mirrored[0]]);
     let target = create(&node, "/targets", &own.target());
     create(
         &node,
@@ -97,7 +92,7 @@ fn each_content_is_uploaded_once_and_comes_back() {
     poll_eq!(get(&node, &evicting)["status"]["cachedBytes"], 0);
     protect(&node, &bucket);
 
-    put(&node, &elsewhere[3..]);
+    put(&node, &[elsewhere[2], mirrored[1]]);
     rename(&node, "/plain/a", "/plain/b");
     rename(&node, "/plain", "/renamed");
     node.call("/api/delete", json!({"Filelist": ["/mirrored/deleted"]}));
@@ -121,7 +116,7 @@ fn each_content_is_uploaded_once_and_comes_back() {
     copies.retain(|write| write.contains("/.filegrid/contents/"));
     assert_eq!(
         copies.len(),
-        ["/plain/a", "/mirrored/deleted", "theirs"].len(),
+        ["/plain/a", "/mirrored/deleted", "theirs"].len() + mirrored.len(),
         "{copies:?}"
     );
 
@@ -129,6 +124,7 @@ fn each_content_is_uploaded_once_and_comes_back() {
     drop(node);
     let node = kit.recover();
     assert_present(&node, &elsewhere);
+    assert_present(&node, &mirrored);
     assert_eq!(download(&node, &node.token, "/renamed/b"), "/plain/a");
     assert_eq!(download(&node, &node.login(&tenant), "/theirs"), "theirs");
     undelete(&node, "/mirrored/deleted");
@@ -139,7 +135,8 @@ fn each_content_is_uploaded_once_and_comes_back() {
 #[test]
 #[ignore = "slow"]
 fn a_change_of_the_registry_does_not_send_a_large_tree_again() {
-    let (bucket, node) = (Bucket::start(), Server::start());
+    let (bucket, mut node) = (Bucket::start(), Server::start());
+    node.begin_at_version_0_5();
     for batch in 0..6 {
         put_many(&node, &format!("{batch}{}", "n".repeat(240)), 1000, b"");
     }

@@ -112,7 +112,8 @@ fn a_missing_content_and_a_wrong_key_are_named() {
 #[test]
 #[ignore = "slow"]
 fn a_backup_of_the_earlier_kind_is_restored_by_its_name_or_without_rounds() {
-    let (bucket, node) = (Bucket::start(), Server::start_with(&SETTINGS));
+    let (bucket, mut node) = (Bucket::start(), Server::start_with(&SETTINGS));
+    node.begin_at_version_0_5();
     put(&node, &["/in/a"]);
     create(
         &node,
@@ -134,7 +135,8 @@ fn a_backup_of_the_earlier_kind_is_restored_by_its_name_or_without_rounds() {
 #[test]
 #[ignore = "slow"]
 fn a_check_fails_for_an_association_without_rounds() {
-    let (bucket, node) = (Bucket::start(), Server::start());
+    let (bucket, mut node) = (Bucket::start(), Server::start());
+    node.begin_at_version_0_5();
     put(&node, &["/a"]);
     protect(&node, &bucket);
     let (kit, rounds) = (

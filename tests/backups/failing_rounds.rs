@@ -1,4 +1,4 @@
-//! Restores after the rounds have failed while the backups of the member went on.
+//! Restores below cluster version 0.6, after rounds have failed while member backups went on.
 
 use std::sync::Arc;
 
@@ -16,6 +16,7 @@ use super::requests::{
 /// Starts a protected server with a file in its bin and the account `bob`, and then refuses its rounds.
 fn start() -> (Server, Arc<Bucket>) {
     let (bucket, mut node) = (Bucket::start(), Server::start_with(&SETTINGS));
+    node.begin_at_version_0_5();
     node.allow_log("backup");
     put(&node, &["/team/board/minutes", "/deleted"]);
     node.add_account("bob", PASSWORD, "/team", "RO");

@@ -46,6 +46,11 @@ impl RecoveryKit {
 
     /// Runs `filegrid restore` in a new directory.
     pub(crate) fn restore(&self, options: &[&str]) -> Restored {
+        self.restore_by(options, |_| {})
+    }
+
+    /// Works like [`Self::restore`] with a changed command.
+    pub(crate) fn restore_by(&self, options: &[&str], change: impl FnOnce(&mut Command)) -> Restored {
         let (directory, scratch) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         atomic_file::create(&directory.path().join("key"), &self.secrets_key).unwrap();
         let mut command = Command::new(program());
@@ -55,6 +60,7 @@ impl RecoveryKit {
         command.envs([("FILEGRID_LOG_SEGMENT_MIB", "8"), ("FILEGRID_LOW_WATER_MIB", "1")]);
         command.env("FILEGRID_TARGET_NETWORKS", "127.0.0.1");
         command.args(["restore", "--data=data", "--secrets-key=key"]);
+        change(&mut command);
         let output = run(command.args(self.bucket.restore_options()).args(options));
         assert_eq!(
             scratch.path().read_dir().unwrap().count(),
@@ -71,6 +77,15 @@ impl RecoveryKit {
         assert_eq!(checked.output.status.code(), Some(code), "{}", checked.text());
         assert!(!checked.has_data());
         checked.text()
+    }
+
+    /// Runs `filegrid restore --export`, asserts its exit code, and returns what it has printed.
+    #[track_caller]
+    pub(crate) fn export(&self, directory: &Path, options: &[&str], code: i32) -> String {
+        let exported = self.restore(&[&["--export", directory.to_str().unwrap()], options].concat());
+        assert_eq!(exported.output.status.code(), Some(code), "{}", exported.text());
+        assert!(!exported.has_data());
+        exported.text()
     }
 
     /// Starts a server on the result of a successful restore.

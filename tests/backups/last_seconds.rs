@@ -16,7 +16,10 @@ const BOTH_MODES: &[&str] = &["bucket", "mirror"];
 ///
 /// Returns their target too.
 fn mirrored_node(bucket: &Bucket, paths: &[&str], modes: &[&str]) -> (Server, String) {
-    let mut node = Server::start_with(&SETTINGS);
+    add_mirrors(Server::start_with(&SETTINGS), bucket, paths, modes)
+}
+
+fn add_mirrors(mut node: Server, bucket: &Bucket, paths: &[&str], modes: &[&str]) -> (Server, String) {
     node.allow_log("backup");
     node.allow_log("mirror");
     put(&node, paths);
@@ -46,8 +49,9 @@ fn files_that_a_bucket_mirror_has_renamed_after_the_last_round_return_once() {
 #[test]
 #[ignore = "slow"]
 fn a_file_that_a_bucket_mirror_has_renamed_after_a_backup_of_the_member_returns_once() {
-    let bucket = Bucket::start();
-    let (node, _) = mirrored_node(&bucket, &["/bucket/old", "/bucket/unmoved"], &["bucket"]);
+    let (bucket, mut node) = (Bucket::start(), Server::start_with(&SETTINGS));
+    node.begin_at_version_0_5();
+    let (node, _) = add_mirrors(node, &bucket, &["/bucket/old", "/bucket/unmoved"], &["bucket"]);
     wait_until_saved(&node);
     bucket.refuse(|key, _| Saved::by(key).is_some());
     rename(&node, "/bucket/old", "/bucket/new");

@@ -9,5 +9,8 @@ mod fence;
 pub(crate) mod kit;
 mod last_seconds;
 mod newer_settings;
+mod past;
 mod protection;
 pub(crate) mod requests;
+mod saved;
+mod undo;

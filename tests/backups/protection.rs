@@ -15,7 +15,7 @@ const CREDENTIALS: [(&str, &str); 2] = [("AWS_ACCESS_KEY_ID", "id"), ("AWS_SECRE
 
 /// Runs `filegridctl`, asserts its exit code, and returns what it has printed.
 #[track_caller]
-fn ctl(node: &Server, arguments: &[&str], code: i32) -> String {
+pub(super) fn ctl(node: &Server, arguments: &[&str], code: i32) -> String {
     let mut command = Command::new(built_programs::directory().join("filegridctl"));
     command.env_clear().envs(CREDENTIALS);
     command.env(
@@ -30,7 +30,7 @@ fn ctl(node: &Server, arguments: &[&str], code: i32) -> String {
     text
 }
 
-fn target_id(node: &Server) -> String {
+pub(super) fn target_id(node: &Server) -> String {
     items(node, "/admin/targets")[0]["id"]
         .as_str()
         .unwrap()

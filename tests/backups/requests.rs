@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use filegrid_common::calendar::rfc3339;
+use filegrid_common::clock::now_ms;
 use filegrid_harness::{Patience, Server, poll, poll_for, until};
 use serde_json::{Value, json};
 
@@ -11,6 +13,14 @@ use super::bucket::Bucket;
 #[allow(clippy::disallowed_methods, reason = "a test's thread may sleep")]
 pub(crate) fn pause(seconds: u64) {
     std::thread::sleep(Duration::from_secs(seconds));
+}
+
+/// Returns a time of RFC 3339 that follows all earlier changes, and precedes all later ones.
+pub(crate) fn moment() -> String {
+    pause(1);
+    let moment = rfc3339(now_ms());
+    pause(1);
+    moment
 }
 
 /// Sends a request that must succeed, as the operator or as the first API user.
@@ -85,10 +95,7 @@ pub(crate) fn protect(node: &Server, bucket: &Bucket) {
 
 #[track_caller]
 pub(crate) fn wait_until_saved(node: &Server) {
-    Patience::CLUSTER.poll(|| match get(node, "/admin/backups") {
-        status if status["isCurrent"] == true && !status["lastBackupAt"].is_null() => Ok(()),
-        status => Err(status),
-    });
+    node.wait_until_saved();
 }
 
 #[track_caller]

@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use filegrid_harness::process::assert_success;
-use filegrid_harness::{Patience, Server, poll, poll_eq, until};
+use filegrid_harness::{Patience, Server, poll_eq, until};
 use object_store::ObjectStoreExt as _;
 use serde_json::{Value, json};
 
@@ -38,13 +38,7 @@ impl Backups {
     /// Saves the present state, and stops the bucket, so that a restore forgets all that follows.
     fn freeze(&mut self, server: &Server) {
         wait_until_current(server, &self.mirror);
-        let count = || server.log().matches("wrote an encrypted cluster backup").count();
-        // The first one may have begun before.
-        for _ in 0..2 {
-            let before = count();
-            server.user("file.list", "/");
-            poll(|| count() > before);
-        }
+        server.wait_until_saved();
         self.s3.kill();
     }
 

@@ -189,6 +189,12 @@ const OF_JOBS: &str = "
     GET PUT DELETE /configurations/{name}
 ";
 
+/// Operations that take the way `RESTORE` for entries of `GET /bin`. `backups::undo` tests them.
+const OF_MANY_RESTORES: &str = "
+    POST /bin/undo
+    POST /admin/associations/{key}/bin/undo
+";
+
 #[test]
 fn every_operation_on_files_has_a_row() {
     let server = server();
@@ -200,7 +206,11 @@ fn every_operation_on_files_has_a_row() {
     ];
     let offered: BTreeSet<_> = offered.into_iter().flatten().collect();
     let rows = TABLE.iter().flat_map(|row| row.way.covers.iter().copied());
-    let lines = rows.chain(WITHOUT_FILES.lines()).chain(OF_JOBS.lines());
+    let lines = rows.chain(
+        [WITHOUT_FILES, OF_JOBS, OF_MANY_RESTORES]
+            .into_iter()
+            .flat_map(str::lines),
+    );
     let known: BTreeSet<_> = lines.flat_map(operations).collect();
     let new: Vec<_> = offered.difference(&known).collect();
     assert!(

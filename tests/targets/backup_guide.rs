@@ -152,6 +152,14 @@ fn a_protected_node_is_checked_rehearsed_and_restored() {
     download_from_copy(directory, &mut operator(&node, &s3, &with_free_port(&rehearse)));
     assert_exported(directory);
 
+    let [export] = scripts_of(GUIDE, "Get files from the bucket");
+    let export = export.replace("yesterday 18:00", "now").replace("found", "past");
+    assert_success(&run(&mut operator(&node, &s3, &export)));
+    assert_eq!(
+        std::fs::read(directory.join("past/in/report.pdf")).unwrap(),
+        b"report"
+    );
+
     lose_disk(&mut node);
     let [restore] = scripts_of(GUIDE, "Restore from the bucket");
     assert_success(&run(&mut operator(&node, &s3, &restore)));

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use filegrid_harness::{Patience, Server, poll, random_below, random_bytes};
+use filegrid_harness::{Patience, Server, random_below, random_bytes};
 use serde_json::json;
 
 use crate::targets::clients::compare;
@@ -161,7 +161,7 @@ fn check(node: Server, member: MemberPlace, count: usize, rounds: usize) {
     run(&node, &s3, &prepare.join("\n"));
     if member == MemberPlace::Embedded {
         run(&node, &s3, keep_key);
-        poll(|| node.log().contains("wrote an encrypted cluster backup"));
+        node.wait_until_saved();
     }
     let mirrors = get(&node, "/mirrors");
     let mirror = format!("/mirrors/{}", mirrors["items"][0]["id"].as_str().unwrap());

@@ -10,15 +10,12 @@ use std::process::Command;
 
 use filegrid_harness::process::{assert_success, run};
 use filegrid_harness::{Server, directory, poll, program, random_bytes, until};
-use futures::TryStreamExt as _;
 use serde_json::{Value, json};
 
-use crate::targets::faults::block_on;
 use crate::targets::messages::create;
 use crate::targets::mirrors::{get, node, wait_until_current};
 use crate::targets::recovery::{self, lose_disk, scripts};
 use crate::targets::servers::TargetServer;
-use crate::targets::stores::open;
 
 const ACCOUNT: &str = "anna";
 const PASSWORD: &str = "a-long-password";
@@ -119,9 +116,16 @@ impl Site {
         self.files.insert(path.to_owned(), bytes.to_vec());
     }
 
+    fn set_root(&self, root: &str) {
+        let change = json!({"Id": 1, "Chroot": root});
+        let changed = self.node.ask(&self.node.token, "PATCH", "/ftpaccounts", &change);
+        assert_eq!(changed.status, 200, "{}", changed.text());
+    }
+
     /// Moves a file or a directory.
     fn rename(&mut self, from: &str, to: &str) {
-        self.sftp(&format!("rename {from} {to}\n"));
+        self.node
+            .call("/api/move", json!({"Movelist": [{"from": from, "to": to}]}));
         let files = std::mem::take(&mut self.files).into_iter();
         let moved = |path: String| {
             path.strip_prefix(from)
@@ -218,11 +222,6 @@ fn follow_guide(node: &Server, store: &TargetServer, script: &str) {
     recovery::run(node, store, &script);
 }
 
-fn has_backup(store: &TargetServer) -> bool {
-    let target = open(&[], &store.target, &json!({"prefix": ".filegrid/backups"})).unwrap();
-    block_on(target.store.list(None).try_next()).unwrap().is_some()
-}
-
 fn check_lost_disk(store: TargetServer) {
     let scripts = scripts();
     let (restore, prepare) = scripts.split_last().unwrap();
@@ -245,24 +244,28 @@ fn check_lost_disk(store: TargetServer) {
     let rule = site.create("/retention", &rule);
     site.archive(&rule, 4);
     follow_guide(&site.node, &store, &prepare.join("\n"));
-    poll(|| has_backup(&store));
+    // Later files that an account can reach would become conflicts.
+    site.set_root("/elsewhere");
+    site.node.wait_until_saved();
 
     // Only the bucket knows these changes.
     for protocol in PROTOCOLS {
-        site.upload(protocol, &format!("/late/{protocol:?}.png"), PICTURE);
+        site.upload(Protocol::Rest, &format!("/late/{protocol:?}.png"), PICTURE);
     }
-    site.upload(Protocol::Sftp, "/Rest/Cargo.lock", b"replaced");
+    site.upload(Protocol::Rest, "/Rest/Cargo.lock", b"replaced");
     site.upload(Protocol::Rest, "/Sftp/empty", b"filled");
     site.rename("/Ftp", "/moved");
     site.rename("/cold/Ftp.png", "/late/archived-and-moved.png");
     site.upload(Protocol::Rest, "/cold/late.lock", TEXT);
     site.archive(&rule, 1);
-    site.upload(Protocol::Ftp, "/cold/Sftp.png", b"archived and replaced");
+    site.upload(Protocol::Rest, "/cold/Sftp.png", b"archived and replaced");
     site.verify_mirror();
 
     lose_disk(&mut site.node);
     follow_guide(&site.node, &store, restore);
     site.node.start_again();
+    // Until the search has ended, a replaced file has the content of the last round.
+    site.node.wait_for_log("this node had lost all files");
     site.wait_for_files();
     poll(|| {
         site.node
@@ -270,6 +273,7 @@ fn check_lost_disk(store: TargetServer) {
             .contains("the content of all recovered files is on this node again")
     });
     site.verify_mirror();
+    site.set_root("/");
     site.assert_all_bytes();
 }
 

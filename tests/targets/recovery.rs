@@ -133,7 +133,7 @@ fn flows_do_not_repeat_their_jobs_after_the_loss_of_a_disk() {
     node.put("/in/pay.xml", b"1");
     until(200, || node.get("/out/pay.xml"));
     run(&node, &s3, &prepare.join("\n"));
-    poll(|| node.log().contains("wrote an encrypted cluster backup"));
+    node.wait_until_saved();
     wait_until_mirrored(&node);
 
     lose_disk(&mut node);
@@ -168,8 +168,7 @@ fn backups_are_restored_after_the_secrets_key_was_replaced() {
     let mut node = Server::start();
     let files = upload(&node);
     run(&node, &s3, &prepare.join("\n"));
-    let backups = |node: &Server| node.log().matches("wrote an encrypted cluster backup").count();
-    poll(|| backups(&node) > 0);
+    node.wait_until_saved();
     let (key, copy) = (
         node.data().join("secrets.key"),
         node.data().with_file_name("filegrid-secrets.key"),
@@ -190,9 +189,8 @@ fn backups_are_restored_after_the_secrets_key_was_replaced() {
     assert!(new.lines().count() == 1 && new != old);
     // The mirror needs the credentials of its target, and a start writes a backup.
     node.stop_in_order();
-    let earlier = backups(&node);
     node.start_again();
-    poll(|| backups(&node) > earlier);
+    node.wait_until_saved();
     node.put("/late.txt", b"late");
     wait_until_mirrored(&node);
 
@@ -222,8 +220,7 @@ fn a_single_node_survives_the_loss_of_its_disk() {
     node.add_account("anna", "a long password", "/in", "RW");
     let host_key = std::fs::read(node.data().join("ssh/ed25519")).unwrap();
     run(&node, &s3, &prepare.join("\n"));
-    poll(|| node.log().contains("wrote an encrypted cluster backup"));
-    // The backup does not know these changes, but the mirror does.
+    node.wait_until_saved();
     node.put("/in/late.txt", b"late");
     node.put("/a.txt", b"replaced");
     node.call(
@@ -235,6 +232,8 @@ fn a_single_node_survives_the_loss_of_its_disk() {
     files[3].0 = "/in/2027/medium.bin";
     files.push(("/in/late.txt", b"late".to_vec()));
     wait_until_mirrored(&node);
+    // Otherwise the files that anna can reach would be conflicts.
+    node.wait_until_saved();
 
     lose_disk(&mut node);
     run(&node, &s3, restore);

@@ -58,6 +58,6 @@ fn only_its_association_uses_a_reserved_target_and_has_no_subdirectory() {
     };
     assert_eq!(share("own/shared").status, 409);
     assert_eq!(mirror(&share("shared").json()["id"]), 201);
-    poll(|| !files(&objects.join("shared/.filegrid/backups")).is_empty());
-    assert!(!objects.join("own/.filegrid/backups").exists());
+    poll(|| !files(&objects.join("shared/.filegrid/state")).is_empty());
+    assert!(!objects.join("own/.filegrid/state").exists());
 }

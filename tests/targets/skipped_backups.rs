@@ -14,6 +14,7 @@ const NEWER: &str = "20991224180000.backup";
 #[ignore = "slow"]
 fn a_damaged_backup_is_named_and_a_failed_attempt_ends_the_restore() {
     let mut site = Site::start();
+    site.server.begin_at_version_0_5();
     let mirror = json!({"path": "/", "target": site.target});
     assert_eq!(
         site.server.json(&site.server.token, "/mirrors", &mirror).status,
@@ -75,7 +76,8 @@ fn a_damaged_backup_is_named_and_a_failed_attempt_ends_the_restore() {
 #[test]
 #[ignore = "slow"]
 fn a_backup_from_a_clock_that_was_ahead_does_not_hide_later_ones() {
-    let site = Site::start();
+    let mut site = Site::start();
+    site.server.begin_at_version_0_5();
     let (server, mirror) = (&site.server, json!({"path": "/", "target": site.target}));
     assert_eq!(server.json(&server.token, "/mirrors", &mirror).status, 201);
     let newest = || {

@@ -5,7 +5,7 @@ import { HOSTILE, checkState, press, upload } from "./browser.mjs";
 import { GERMAN_PHONE, TABLET, addCustomer, admin, checkViews, follow, openConsole } from "./console_steps.mjs";
 import { restUrl, rowWith, see, submit, visit } from "./console_steps.mjs";
 
-const ALL_IS_WELL = "Nothing needs your attention.";
+const ALL_IS_WELL = "Everything runs, but no backup protects the installation.";
 
 const card = (page, hasText) => page.locator(".machines .tile").filter({ hasText });
 

@@ -112,7 +112,7 @@ export async function checkRoles(browser) {
   await logIn(page, "op_wröng");
   await see(page, "This token is not valid.");
   await logIn(page, firstToken);
-  await see(page, "Nothing needs your attention.");
+  await see(page, "Everything runs, but no backup protects the installation.");
   const [docs] = await Promise.all([page.context().waitForEvent("page"), selectInUserMenu(page, "API")]);
   await docs.waitForURL(`${url}/docs`);
   await docs.close();

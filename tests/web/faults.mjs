@@ -15,6 +15,9 @@ export async function openOverview(browser, url, token, options) {
   return page;
 }
 
+/** Without a fault, a page says the first, or the console of an unprotected server the second. */
+const CALM = /Nothing needs your attention\.|Everything runs, but no backup/;
+
 /** Waits for something on a page, and does not wait for the page's next refresh. */
 export async function soon(page, shown) {
   const wake = () => page.evaluate(() => document.dispatchEvent(new Event("visibilitychange"))).catch(() => {});
@@ -28,14 +31,14 @@ export async function soon(page, shown) {
  */
 export async function checkFaults(pages, faults) {
   const areGreen = async () => {
-    for (const page of Object.values(pages)) await soon(page, page.getByText("Nothing needs your attention."));
+    for (const page of Object.values(pages)) await soon(page, page.getByText(CALM));
   };
   await areGreen();
   for (const { name, cause, repair, texts, once } of faults) {
     const broken = await cause();
     for (const [place, page] of Object.entries(pages)) {
       await soon(page, texts.reduce((rows, hasText) => rows.filter({ hasText }), page.locator(".troubles li")));
-      await page.getByText("Nothing needs your attention.").waitFor({ state: "detached" });
+      await page.getByText(CALM).waitFor({ state: "detached" });
       if (once) {
         const entries = page.locator(".troubles li").filter({ hasText: once });
         await soon(page, entries);

@@ -134,7 +134,7 @@ await withBrowser(async (browser) => {
   await phone.goto(address);
   await heading(phone, "Welcome to filegrid");
   await checkState(phone, "first run on a phone");
-  for (const field of await phone.locator("input").all()) await field.fill("somebody-else");
+  for (const field of await phone.locator(".field input").all()) await field.fill("somebody-else");
   await press(phone, "Create and log in");
   await phone.getByText("This address was used already").waitFor();
 });

@@ -1,12 +1,18 @@
 //! Commands for the bins of associations.
 
+use std::time::Duration;
+
 use filegrid_common::clock::now_ms;
+use filegrid_common::typed_time;
 use filegrid_tree::AssociationId;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::admin_client::{AdminClient, list_output, read};
 use crate::output::{CommandOutput, size};
+
+/// Time for one page of an undo.
+const UNDO_TIMEOUT: Duration = Duration::from_secs(300);
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -26,7 +32,90 @@ struct RestoredInfo {
     path: String,
 }
 
+#[derive(Default, Serialize, Deserialize)]
+struct UndoneInfo {
+    restored: u64,
+    replaced: u64,
+    bytes: u64,
+    examples: Vec<String>,
+    failed: Vec<FailedInfo>,
+    #[serde(skip_serializing)]
+    cursor: Option<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct FailedInfo {
+    id: String,
+    path: String,
+    reason: String,
+}
+
+impl UndoneInfo {
+    fn describe(&self, is_preview: bool) -> Vec<String> {
+        if self.restored == 0 && self.failed.is_empty() {
+            let text = "nothing to restore: compare the name and the time with `filegridctl bin list`\n\
+                        the bin has replaced files only if the association has keepReplaced";
+            return vec![text.to_owned()];
+        }
+        let (restore, replace) = if is_preview {
+            ("would restore", "would move")
+        } else {
+            ("restored", "moved")
+        };
+        let (restored, bytes, replaced) = (self.restored, size(self.bytes), self.replaced);
+        let mut lines = vec![format!(
+            "{restore} {restored} entries with {bytes}, and {replace} {replaced} present files to the bin"
+        )];
+        lines.extend(self.examples.iter().map(|path| format!("    {path}")));
+        lines.extend((restored > self.examples.len() as u64).then(|| "    ...".to_owned()));
+        let failed = self.failed.iter();
+        lines.extend(failed.map(|one| format!("cannot restore {} {}: {}", one.id, one.path, one.reason)));
+        lines.extend(is_preview.then(|| "nothing has changed: repeat the command with --yes".to_owned()));
+        lines
+    }
+}
+
 impl AdminClient {
+    /// Restores what an account has deleted or replaced. The exit status is 1 if an entry stays.
+    ///
+    /// # Errors
+    ///
+    /// The same as of [`Self::list_bin`]. The command can then be repeated.
+    pub fn undo_from_bin(
+        &self,
+        association: AssociationId,
+        account: &str,
+        since_ms: i64,
+        is_preview: bool,
+    ) -> Result<CommandOutput, String> {
+        let (path, mut all) = (format!("{}/undo", path_of(association)), UndoneInfo::default());
+        loop {
+            let request =
+                json!({"deletedBy": account, "since": since_ms, "dryRun": is_preview, "cursor": all.cursor});
+            let page: UndoneInfo = read(&self.create_within(&path, &request, UNDO_TIMEOUT)?)?;
+            all.restored += page.restored;
+            all.replaced += page.replaced;
+            all.bytes += page.bytes;
+            all.failed.extend(page.failed);
+            if all.examples.is_empty() {
+                all.examples = page.examples;
+            }
+            all.cursor = page.cursor;
+            if all.cursor.is_none() {
+                break;
+            }
+        }
+        let heading = format!(
+            "deleted or replaced by {account:?} since {}:",
+            typed_time::show(since_ms)
+        );
+        Ok(CommandOutput {
+            text: format!("{heading}\n{}\n", all.describe(is_preview).join("\n")),
+            status: u8::from(!all.failed.is_empty()),
+            json: json!(all),
+        })
+    }
+
     /// Lists what the users of an association have deleted, the newest first.
     ///
     /// # Errors

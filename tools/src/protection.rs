@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use crate::admin_client::{AdminClient, read};
 use crate::history::text_at;
-use crate::output::CommandOutput;
+use crate::output::{CommandOutput, size};
 
 /// Time for the node's test of a bucket, which takes up to 75 seconds.
 const TEST_TIMEOUT: Duration = Duration::from_secs(120);
@@ -24,6 +24,9 @@ pub(crate) struct ProtectOptions {
     /// Another field of the target, for example endpoint=https://s3.example.com. Can be repeated.
     #[arg(long, value_name = "FIELD=VALUE")]
     set: Vec<String>,
+    /// Days for which earlier states stay; 0 for none [default: 7, or as before].
+    #[arg(long, value_name = "DAYS")]
+    keep_days: Option<u16>,
 }
 
 #[derive(Deserialize)]
@@ -35,6 +38,14 @@ struct BackupsInfo {
     targets: Vec<TargetInfo>,
     unprotected: Vec<UnprotectedInfo>,
     unavailable_nodes: Vec<String>,
+    #[serde(default)]
+    further_targets: Vec<FurtherInfo>,
+}
+
+#[derive(Deserialize)]
+struct FurtherInfo {
+    id: Uuid,
+    name: String,
 }
 
 #[derive(Deserialize)]
@@ -45,6 +56,28 @@ struct TargetInfo {
     protects: bool,
     last_backup_at: Option<i64>,
     error: Option<String>,
+    #[serde(default)]
+    keep_days: u16,
+    restorable_since: Option<i64>,
+    #[serde(default)]
+    past_bytes: u64,
+}
+
+impl TargetInfo {
+    fn describe_past(&self) -> String {
+        match self.restorable_since {
+            Some(since) => format!(
+                "    keeps {} days: restorable since {}; the past takes {}",
+                self.keep_days,
+                rfc3339(since),
+                size(self.past_bytes)
+            ),
+            None => format!(
+                "    keeps only the newest state: run filegridctl protect {} --keep-days 7",
+                self.id
+            ),
+        }
+    }
 }
 
 #[derive(Deserialize)]
@@ -56,7 +89,7 @@ struct UnprotectedInfo {
 
 impl ProtectOptions {
     pub(crate) fn run(&self, client: &AdminClient) -> Result<CommandOutput, String> {
-        let (query, fields) = match Uuid::try_parse(&self.url) {
+        let (query, mut fields) = match Uuid::try_parse(&self.url) {
             Ok(id) if self.set.is_empty() => (format!("?target={id}"), TargetFields::new()),
             Ok(_) => return Err("--set needs the URL of a bucket, not the ID of a target".to_owned()),
             Err(_) => {
@@ -65,14 +98,20 @@ impl ProtectOptions {
                 (String::new(), fields)
             }
         };
+        fields.extend(self.keep_days.map(|days| ("keepDays".to_owned(), days.into())));
         let reply = client.create_within(
             &format!("/admin/backups/protect{query}"),
             &json!(fields),
             TEST_TIMEOUT,
         )?;
         let [name, command] = ["/target/name", "/restoreCommand"].map(|field| text_at(&reply, field));
+        let past = match reply.pointer("/target/keepDays") {
+            Some(days) => format!("It keeps each state for {days} days."),
+            None => "It keeps only the newest state. To undo mistakes too, add --keep-days 7.".to_owned(),
+        };
         let text = format!(
             "The bucket works. The target {name:?} receives all present and future associations.\n\
+             {past}\n\
              \"filegridctl backups\" shows when everything has arrived.\n\n\
              Keep a copy of the secrets key (DATA/secrets.key, or the file in the setting secrets_key)\n\
              away from these machines and from the bucket. No backup can be restored without it.\n\n\
@@ -86,7 +125,8 @@ impl ProtectOptions {
 impl BackupsInfo {
     fn verdict(&self) -> &'static str {
         if self.is_superseded {
-            "superseded: a restored server has claimed the buckets; see filegridctl reclaim --help"
+            "superseded: a restored server has claimed the buckets, or they are newer than this server; \
+             restore from them, or see filegridctl reclaim --help"
         } else if !self.unavailable_nodes.is_empty() {
             "unknown: some nodes do not reply"
         } else if self.is_protected && self.is_current {
@@ -114,7 +154,13 @@ impl AdminClient {
                     format!("last backup {}", rfc3339(at))
                 });
             lines.push(format!("target {:?} ({}): {time}", target.name, target.id));
+            lines.extend(target.protects.then(|| target.describe_past()));
             lines.extend(target.error.iter().map(|error| format!("    {error}")));
+        }
+        for FurtherInfo { id, name } in &info.further_targets {
+            lines.push(format!(
+                "a restore also needs the target {name:?} ({id}), for an archive or a bucket mirror"
+            ));
         }
         for one in &info.unprotected {
             lines.push(format!(

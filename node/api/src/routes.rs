@@ -88,6 +88,7 @@ fn tree() -> Vec<Route<Api>> {
         files("delete", &[Scope::FileDelete]).files("POST", "/api/delete", Api::delete),
         bin.paged().files(GET, "/bin", Api::list_bin),
         bin.files("DELETE", "/bin", Api::empty_bin),
+        bin.files("POST", "/bin/undo", Api::undo_from_bin),
         bin.files("DELETE", "/bin/{id}", Api::delete_from_bin),
         bin.files("POST", "/bin/{id}/restore", Api::restore_from_bin),
         events.user(GET, "/events", Api::read_events),

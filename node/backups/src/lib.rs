@@ -15,4 +15,6 @@ pub mod restore;
 #[cfg(test)]
 mod simulation;
 
-pub use self::backups::{BackupStatus, BackupTarget, Backups, ServerKeys, Unprotected};
+pub use self::backups::{
+    BackupStatus, BackupTarget, Backups, Failure, FurtherTarget, ServerKeys, Unprotected,
+};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use filegrid_auth::Scope;
 use filegrid_base::error::Error;
-use filegrid_base::history::ActivityKind;
+use filegrid_base::history::{ActivityKind, split_actor_name};
 use filegrid_common::registry::{Account, Right, Rights};
 use filegrid_store::{ChangeId, DeletedEntry};
 use filegrid_tree::{Actor, Command, Deletion, DeletionKind, Row, TreePath};
@@ -18,7 +18,7 @@ const STEP_COUNT: usize = 250;
 
 /// Bin of a user.
 pub struct UserBin<'f> {
-    files: &'f UserFiles,
+    pub(crate) files: &'f UserFiles,
     /// The user, if it is an account without `history.read`.
     account: Option<Arc<Account>>,
     /// Root and folders, each with the Unix milliseconds at which its bin begins by default.
@@ -37,6 +37,18 @@ pub struct BinItem {
     pub bytes: u64,
     /// Time and cause of the deletion.
     pub deletion: Deletion,
+    /// Version of a file.
+    pub(crate) version: Option<u64>,
+}
+
+impl BinItem {
+    /// Returns the name of the user that has deleted or replaced the entry, or else the kind of that user.
+    #[must_use]
+    pub fn deleted_by(&self) -> &str {
+        let actor = &self.deletion.actor;
+        let (name, _) = split_actor_name(actor.kind(), actor.name());
+        if name.is_empty() { actor.kind() } else { name }
+    }
 }
 
 impl UserFiles {
@@ -100,6 +112,10 @@ impl UserBin<'_> {
                 path: self.path_of(&entry.deletion)?,
                 id: entry.id,
                 is_directory: matches!(entry.row, Row::Dir(_)),
+                version: match &entry.row {
+                    Row::File(file) => Some(file.version),
+                    Row::Dir(_) => None,
+                },
                 bytes,
                 deletion: self.without_other_user(entry.deletion),
             })
@@ -129,6 +145,16 @@ impl UserBin<'_> {
     ///
     /// Those of [`UserBin::old_path`] and [`UserFiles::change`].
     pub async fn restore(&self, id: String, to: Option<TreePath>) -> Result<ChangeId, Error> {
+        self.restore_over(id, to, false).await
+    }
+
+    /// Works like [`UserBin::restore`]. With `replace`, a file at the path goes to the bin.
+    pub(crate) async fn restore_over(
+        &self,
+        id: String,
+        to: Option<TreePath>,
+        replace: bool,
+    ) -> Result<ChangeId, Error> {
         let (files, (_, row)) = (self.files, self.find(&id)?);
         let is_file = matches!(row, Row::File(_));
         if let Some(to) = to.as_ref().filter(|_| is_file) {
@@ -144,7 +170,7 @@ impl UserBin<'_> {
             files.check_new_directories(&files.parent(to))?;
         }
         self.files.end_shares_in_bin(&id).await?;
-        self.commit(Command::Restore { id, to }).await
+        self.commit(Command::Restore { id, to, replace }).await
     }
 
     /// Removes an entry for good.

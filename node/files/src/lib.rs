@@ -6,7 +6,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `gate`, `links` | admission of a request or session; rights of signed links and share links |
-//! | `user_files`, `dir_walk`, `bin`, `events` | reads and changes; listings; deleted files; events |
+//! | `user_files`, `dir_walk`, `bin`, `bin_undo`, `events` | reads and changes; listings; deleted files; events |
 //! | `view_walk` | directories with the folders of an account in them |
 //! | `senders`, `parents` | files whose sender may not be finished; missing directories of an upload |
 //! | `quota`, `reservations` | room of an upload; bytes of uploads in progress |
@@ -23,6 +23,7 @@
 
 mod active_upload;
 mod bin;
+mod bin_undo;
 mod continued_content;
 mod current_dir;
 mod dir_walk;
@@ -63,6 +64,7 @@ pub mod zip;
 
 pub use self::active_upload::{ActiveUpload, NewUpload, UploadChunk};
 pub use self::bin::{BinItem, UserBin};
+pub use self::bin_undo::{Accident, UndoPage, Undone};
 pub use self::current_dir::CurrentDir;
 pub use self::dir_walk::{DirWalk, Snapshot, TreeWalk};
 pub use self::download::Download;

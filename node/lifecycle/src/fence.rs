@@ -23,7 +23,9 @@ pub const RESTORED_FILE: &str = "restored";
 /// Interval between two attempts to raise that epoch.
 const RAISE_RETRY: Duration = Duration::from_secs(5);
 
-fn is_restored(context: &LifecycleContext) -> bool {
+/// Returns true until a restored server has raised its epoch.
+#[must_use]
+pub fn is_restored(context: &LifecycleContext) -> bool {
     context.node != NO_NODE && context.data.join(RESTORED_FILE).exists()
 }
 

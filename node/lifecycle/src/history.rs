@@ -134,6 +134,12 @@ impl DataHistory {
         self.gaps.retain(|gap| !gap.is_empty());
     }
 
+    /// Returns the periods in which only another copy of `DATA` can have created versions, in order.
+    #[must_use]
+    pub fn gaps(&self) -> &[Range<u64>] {
+        &self.gaps
+    }
+
     /// Returns true if only another copy of `DATA` can have created a version.
     #[must_use]
     pub fn is_in_gap(&self, version: u64) -> bool {

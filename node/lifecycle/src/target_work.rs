@@ -36,6 +36,8 @@ pub struct TargetWork {
     running: Mutex<BTreeMap<Work, usize>>,
     /// Associations for which a search has begun since the start.
     searched: Mutex<BTreeSet<AssociationId>>,
+    /// Mirrors of which the last search has left later objects for a user to decide.
+    withheld: Mutex<BTreeSet<Uuid>>,
     /// Last checked change of each target.
     pub(crate) changes: Mutex<BTreeMap<Uuid, PendingChange>>,
 }
@@ -48,6 +50,7 @@ impl TargetWork {
             started: clock::now_us(),
             running: Mutex::default(),
             searched: Mutex::default(),
+            withheld: Mutex::default(),
             changes: Mutex::default(),
         })
     }
@@ -62,6 +65,19 @@ impl TargetWork {
     /// Returns true if such a search has begun since the start of the node.
     pub fn has_searched(&self, association: AssociationId) -> bool {
         self.searched.lock().contains(&association)
+    }
+
+    /// Notes if a search has left later objects of a mirror for a user to decide.
+    pub fn note_withheld(&self, mirror: Uuid, has_withheld: bool) {
+        if has_withheld {
+            self.withheld.lock().insert(mirror);
+        } else {
+            self.withheld.lock().remove(&mirror);
+        }
+    }
+
+    pub(crate) fn has_withheld(&self, mirror: Uuid) -> bool {
+        self.withheld.lock().contains(&mirror)
     }
 
     /// Returns true during such a search.

@@ -3,6 +3,7 @@
 mod init;
 mod process;
 mod restore;
+mod restore_report;
 mod sftp_stdio;
 
 use std::io::Write as _;
@@ -52,7 +53,7 @@ pub enum Command {
     AddUser(AddUser),
     /// Replaces the operator's token and prints the new one. A running node accepts it within a second.
     OperatorToken,
-    /// Restores a lost server or cluster from its newest backup at a storage target.
+    /// Restores a server, or ordinary files, from the newest or an earlier state at a storage target.
     Restore(Restore),
     /// Connects standard input and output to SFTP of the running node, as a Subsystem of OpenSSH's sshd.
     SftpStdio(SftpStdio),

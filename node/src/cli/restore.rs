@@ -1,4 +1,4 @@
-//! `filegrid restore`: creates `DATA` from the newest backup at a target, or checks that it could.
+//! `filegrid restore`: creates `DATA` or ordinary files from a backup, or checks that it could.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -9,19 +9,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use filegrid_backups::restore::{RestoreOptions, RestoredAssociation, RestoredData};
+use filegrid_backups::restore::{
+    ExportOptions, ExportedFiles, RestoreOptions, RestoredAssociation, RestoredData, STOPPED_AFTER,
+};
 use filegrid_base::clock;
 use filegrid_cluster::metadata::MetadataConfig;
 use filegrid_common::calendar::rfc3339;
 use filegrid_common::target_url::{self, TargetFields};
 use filegrid_common::threads::{new_runtime, spawn};
+use filegrid_common::typed_time;
 use filegrid_outbound::{AllowedNetworks, Connector};
 use filegrid_targets::{OpenTarget, TargetCredentials, TargetKind, TargetSettings, Targets};
-use filegrid_tree::AssociationId;
+use filegrid_tree::{AssociationId, TreePath};
 use serde_json::Value;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
+use tempfile::TempDir;
 
+use super::restore_report::{print_next_steps, print_report};
 use crate::config::Config;
 use crate::node::open_targets;
 
@@ -52,17 +57,35 @@ pub struct Restore {
     /// Only proves that a restore would work: restores to a temporary directory, and removes that.
     #[arg(long)]
     check: bool,
+    /// Moment to return to, such as "2027-01-31 14:30" or "2 hours ago" [default: the newest state].
+    #[arg(long, value_name = "TIME", value_parser = typed_time::parse, conflicts_with = "backup")]
+    at: Option<i64>,
+    /// Writes ordinary files into this directory, instead of a server. Overwrites nothing.
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["backup", "check"])]
+    export: Option<PathBuf>,
+    /// Exports only the association with this key or name.
+    #[arg(long, value_name = "KEY", requires = "export")]
+    association: Option<String>,
+    /// Exports only this file or directory.
+    #[arg(long, value_name = "PATH", requires = "export")]
+    path: Option<String>,
 }
 
-/// Restores a lost server or cluster as one server.
+/// Restores a lost server or cluster as one server, checks that, or exports its files.
 ///
 /// # Errors
 ///
 /// Describes why the backup cannot be restored.
 #[allow(clippy::print_stdout, reason = "the output of the command")]
 pub fn restore(config: &Config, options: &Restore) -> Result<(), String> {
+    if let Some(at_ms) = options.at {
+        println!("Returning to {} ({}).", typed_time::show(at_ms), rfc3339(at_ms));
+    }
     if options.check {
         return check(config, options);
+    }
+    if let Some(directory) = &options.export {
+        return export(config, options, directory);
     }
     if let MetadataConfig::Members { .. } = config.metadata {
         return Err(
@@ -73,23 +96,49 @@ pub fn restore(config: &Config, options: &Restore) -> Result<(), String> {
     }
     let restored = restore_to(config, options, &config.data)?;
     print_report(&restored);
-    let (node, data) = (restored.node, config.data.display());
-    println!(
-        "Restored accounts, keys and directory tree of the node {node:016x} in {data}, as of {}.\n\
-         Changes of accounts after that time are lost: repeat them before clients connect.\n\
-         Start the node now. It recovers all files that its targets have, and logs how many are missing.\n\
-         If the old installation is still in use, start this one only with --passive.",
-        rfc3339(restored.taken_ms)
-    );
+    print_next_steps(&restored, &config.data, options.at.is_some());
     Ok(())
 }
 
-#[allow(
-    clippy::print_stdout,
-    clippy::print_stderr,
-    reason = "the output of the command"
-)]
-fn check(config: &Config, options: &Restore) -> Result<(), String> {
+#[allow(clippy::print_stdout, reason = "the output of the command")]
+fn export(config: &Config, options: &Restore, directory: &Path) -> Result<(), String> {
+    let path = format!(
+        "/{}",
+        options.path.as_deref().unwrap_or_default().trim_matches('/')
+    );
+    let files = ExportOptions {
+        directory,
+        association: options.association.as_deref(),
+        path: &TreePath::parse(&path).map_err(|error| format!("--path: {error}"))?,
+        report: &|line| println!("{line}"),
+    };
+    let exported = with_source(config, options, temporary_directory()?.path(), async |source| {
+        let exported = filegrid_backups::restore::export(source, &files).await;
+        exported.map_err(|error| error.to_string())
+    })?;
+    let ExportedFiles {
+        files,
+        bytes,
+        unchanged,
+        failures,
+    } = exported;
+    println!(
+        "Wrote {files} files with {bytes} bytes to {}.",
+        directory.display()
+    );
+    if unchanged > 0 {
+        println!("{unchanged} further files were there already.");
+    }
+    match failures {
+        0 => Ok(()),
+        _ => Err(format!(
+            "cannot return everything: see the {failures} lines above"
+        )),
+    }
+}
+
+/// Creates a directory for decrypted rows, which also a signal removes.
+fn temporary_directory() -> Result<TempDir, String> {
     let directory = tempfile::Builder::new()
         .prefix("filegrid-check-")
         .permissions(Permissions::from_mode(0o700))
@@ -98,17 +147,26 @@ fn check(config: &Config, options: &Restore) -> Result<(), String> {
         directory.map_err(|error| format!("cannot create a temporary directory: {error}; set TMPDIR"))?;
     remove_on_signal(directory.path().to_owned())
         .map_err(|error| format!("cannot handle signals: {error}"))?;
+    Ok(directory)
+}
+
+#[allow(
+    clippy::print_stdout,
+    clippy::print_stderr,
+    reason = "the output of the command"
+)]
+fn check(config: &Config, options: &Restore) -> Result<(), String> {
+    let directory = temporary_directory()?;
     let data = directory.path().join("data");
     let mut restored = restore_to(config, options, &data)?;
     let mut overdue = overdue_files(&restored);
     // A living installation moves and deletes objects before its next round says so.
-    if !overdue.is_empty()
-        || restored
-            .associations
-            .iter()
-            .flatten()
-            .any(|one| one.taken_ms.is_none())
-    {
+    let lacks_state = restored
+        .associations
+        .iter()
+        .flatten()
+        .any(|one| one.taken_ms.is_none());
+    if options.at.is_none() && (!overdue.is_empty() || lacks_state) {
         eprintln!("Some objects are missing. Waiting for the next round, which may explain that...");
         new_runtime()?.block_on(async { tokio::time::sleep(NEXT_ROUND).await });
         std::fs::remove_dir_all(&data)
@@ -126,6 +184,7 @@ fn check(config: &Config, options: &Restore) -> Result<(), String> {
             "cannot check the files: only a running node can find them from this kind of backup".to_owned(),
         );
     };
+    check_sign_of_life(restored.saved_until_ms)?;
     let is_incomplete = |one: &RestoredAssociation| one.taken_ms.is_none() || one.unchecked_files > 0;
     if !overdue.is_empty()
         || !restored.skipped.is_empty()
@@ -141,6 +200,18 @@ fn check(config: &Config, options: &Restore) -> Result<(), String> {
     Ok(())
 }
 
+/// Fails if the installation has not confirmed for long that its backup is complete.
+fn check_sign_of_life(saved_until_ms: Option<i64>) -> Result<(), String> {
+    let age = |until_ms: i64| Duration::from_millis((clock::now_ms() - until_ms).max(0).unsigned_abs());
+    match saved_until_ms.filter(|until_ms| age(*until_ms) > STOPPED_AFTER) {
+        None => Ok(()),
+        Some(until_ms) => Err(format!(
+            "the backup has stopped: it is complete only until {}; if the installation runs, see filegridctl backups",
+            rfc3339(until_ms)
+        )),
+    }
+}
+
 fn overdue_files(restored: &RestoredData) -> BTreeSet<(AssociationId, u64)> {
     let associations = restored.associations.iter().flatten();
     associations
@@ -148,7 +219,7 @@ fn overdue_files(restored: &RestoredData) -> BTreeSet<(AssociationId, u64)> {
         .collect()
 }
 
-/// Keeps an interrupted check from leaving decrypted accounts behind.
+/// Keeps an interrupted check or export from leaving decrypted accounts behind.
 fn remove_on_signal(directory: PathBuf) -> std::io::Result<()> {
     let mut signals = Signals::new([SIGINT, SIGTERM])?;
     let wait = move || {
@@ -161,8 +232,20 @@ fn remove_on_signal(directory: PathBuf) -> std::io::Result<()> {
     spawn("signals", wait).map(drop)
 }
 
-#[allow(clippy::print_stderr, reason = "the progress of the command")]
 fn restore_to(config: &Config, options: &Restore, data: &Path) -> Result<RestoredData, String> {
+    with_source(config, options, data, async |source| {
+        filegrid_backups::restore::restore(source).await
+    })
+}
+
+/// Opens the target of the command, and runs `work` on it.
+#[allow(clippy::print_stderr, reason = "the progress of the command")]
+fn with_source<T>(
+    config: &Config,
+    options: &Restore,
+    data: &Path,
+    work: impl AsyncFnOnce(&RestoreOptions<'_>) -> Result<T, String>,
+) -> Result<T, String> {
     let node = options
         .node
         .as_ref()
@@ -177,6 +260,7 @@ fn restore_to(config: &Config, options: &Restore, data: &Path) -> Result<Restore
             data,
             node,
             backup: options.backup.as_deref(),
+            at_ms: options.at,
             open_targets: &|registry, secrets| open_targets(config, registry, secrets, true),
             progress: &|step| {
                 if next_line.get() <= clock::monotonic() {
@@ -185,65 +269,8 @@ fn restore_to(config: &Config, options: &Restore, data: &Path) -> Result<Restore
                 }
             },
         };
-        filegrid_backups::restore::restore(&options).await
+        work(&options).await
     })
-}
-
-#[allow(clippy::print_stdout, reason = "the output of the command")]
-fn print_report(restored: &RestoredData) {
-    let skipped = restored
-        .skipped
-        .iter()
-        .map(|backup| format!("Skipped the backup {backup}."));
-    let warnings = restored.warnings.iter().map(|warning| format!("{warning}."));
-    for line in skipped
-        .chain(warnings)
-        .chain(restored.associations.iter().flatten().flat_map(describe))
-    {
-        println!("{line}");
-    }
-}
-
-fn describe(association: &RestoredAssociation) -> Vec<String> {
-    let RestoredAssociation {
-        key,
-        name,
-        files,
-        bin_files,
-        ..
-    } = association;
-    let Some(taken) = association.taken_ms.map(rfc3339) else {
-        return vec![format!(
-            "Association {name:?} ({key}) has no saved state: only the files of its mirrors and archives come back."
-        )];
-    };
-    let mut lines = vec![format!(
-        "Association {name:?} ({key}), as of {taken}: {files} files, and {bin_files} in the bin."
-    )];
-    for (count, text) in [
-        (
-            association.unchecked_files,
-            "Files whose targets only the running node can search",
-        ),
-        (association.lost_bin_files, "Files in the bin without an object"),
-        (
-            association.lost_files,
-            "Files without an object, which are lost unless they were just moved or replaced",
-        ),
-    ] {
-        lines.extend((count > 0).then(|| format!("  {text}: {count}")));
-    }
-    lines.extend(association.lost_paths.iter().map(|path| format!("    {path}")));
-    let count = association.earlier_versions;
-    lines.extend(
-        (count > 0).then(|| format!("  Such files of which the bin has an earlier version: {count}")),
-    );
-    lines.extend(association.disabled.iter().map(|name| {
-        format!(
-            "  Disabled the {name}, since the last settings may not fit these files: check it, and enable it."
-        )
-    }));
-    lines
 }
 
 fn open_target(config: &Config, options: &Restore, fields: TargetFields) -> Result<OpenTarget, String> {

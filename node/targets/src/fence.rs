@@ -96,6 +96,8 @@ struct Looks {
     tried: Option<((u64, u64), Instant)>,
     /// True while jobs wait for the first look.
     is_awaited: bool,
+    /// Epoch in which the target was found to have changes that the data of this node lacks.
+    outdated_in: Option<u64>,
 }
 
 struct FencedTarget {
@@ -147,6 +149,9 @@ impl Fence {
         for target in self.targets.values() {
             if let Some(sight) = target.looks.last.filter(|sight| sight.claim.epoch > self.epoch) {
                 raise(&mut higher, &target.resource, sight.claim.epoch);
+            }
+            if target.looks.outdated_in == Some(self.epoch) {
+                raise(&mut higher, &target.resource, self.epoch.saturating_add(1));
             }
         }
         higher
@@ -212,6 +217,18 @@ impl Targets {
         if has_changed {
             fence.version = None;
         }
+    }
+
+    /// Lets this node count as superseded for its epoch, because a target has a newer backup.
+    ///
+    /// Writes no claim, which would also stop the server that has the newer data.
+    pub fn note_newer_backup(&self, id: Uuid) {
+        let mut fence = self.current_fence();
+        let epoch = fence.epoch;
+        if let Some(target) = fence.targets.get_mut(&id) {
+            target.looks.outdated_in = Some(epoch);
+        }
+        self.publish_epochs(&fence);
     }
 
     /// Returns true if any target is fenced.
@@ -299,6 +316,11 @@ impl Targets {
         };
         if is_restored {
             return Ok(Some(sleep(REGISTRY_DELAY).map(Ok).boxed()));
+        }
+        if target.looks.outdated_in == Some(epoch) {
+            return Err(TargetError::temporary(
+                "the target has a newer backup than the data of this server",
+            ));
         }
         let (basis, now) = ((target.resource.revision, epoch), clock::monotonic());
         match target.looks.last.filter(|sight| sight.has_lease(basis, now)) {

@@ -83,7 +83,7 @@ pub trait GuardedBucket: Send + Sync {
 
 impl TargetSettings {
     /// Returns true if new objects must be restored before they can be read.
-    pub(super) fn has_cold_class(&self) -> bool {
+    pub(crate) fn has_cold_class(&self) -> bool {
         let cold: &[&str] = match self.kind {
             TargetKind::S3(_) => &["GLACIER", "DEEP_ARCHIVE"],
             TargetKind::Azure(_) => &["Archive"],

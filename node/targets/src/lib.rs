@@ -8,6 +8,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `settings`, `place` | settings and credentials of users, with their checks; the objects that they name |
+//! | `kept_past` | the days that a protecting target keeps |
 //! | `open_target`, `reader`, `trial` | a target ready for requests; reading archived files; the test for users |
 //! | `stores` | builds the clients of each kind of target |
 //! | `bucket` | S3, Azure and Google: HTTP client, lists, and the requests that `object_store` does not make |
@@ -31,6 +32,7 @@ mod fence;
 mod filesystem;
 mod ftp_client;
 mod guarded;
+mod kept_past;
 mod key_rules;
 mod login_gate;
 mod open_target;

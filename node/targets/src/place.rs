@@ -23,7 +23,7 @@ pub fn is_internal(key: &str) -> bool {
                 pair,
                 (
                     INTERNAL_DIRECTORY,
-                    "archive" | "backups" | "contents" | "epochs" | "held" | "staging" | "state"
+                    "archive" | "backups" | "contents" | "epochs" | "held" | "staging" | "state" | "unneeded"
                 )
             )
         })

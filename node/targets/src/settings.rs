@@ -50,6 +50,12 @@ pub struct TargetSettings {
     /// True if a target of the operator receives the backups and contents of all associations.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub protects: bool,
+    /// Days for which a protecting target keeps earlier states; `None` for none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keep_days: Option<u16>,
+    /// Unix milliseconds since which it has kept them. Only the server sets it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kept_since: Option<i64>,
 }
 
 /// Kind and address of a storage target.
@@ -304,6 +310,7 @@ impl TargetSettings {
         if self.protects {
             self.check_protection(is_operators)?;
         }
+        self.check_past()?;
         match &self.kind {
             TargetKind::S3(target) => target.check(credentials, is_operators),
             TargetKind::Azure(target) => target.check(credentials, is_operators),

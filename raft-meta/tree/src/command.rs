@@ -238,12 +238,14 @@ pub enum Command {
         /// Version that the file at the path must have, if the content builds on that file.
         base: Option<u64>,
     },
-    /// Moves an entry of the bin back to a path without one. Creates missing directories.
+    /// Moves an entry of the bin back to a path. Creates missing directories.
     Restore {
         /// ID in the bin.
         id: String,
         /// New path; `None` for the path that the entry had.
         to: Option<TreePath>,
+        /// True if a file at that path goes to the bin.
+        replace: bool,
     },
     /// Removes entries of the bin for good. Missing ones are ignored.
     PurgeBin {

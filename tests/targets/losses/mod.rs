@@ -37,6 +37,7 @@ struct Office {
 impl Office {
     fn start() -> Self {
         let mut node = node();
+        node.begin_at_version_0_5();
         for warning in WARNINGS {
             node.allow_log(warning);
         }

@@ -1,6 +1,7 @@
 //! `filegridctl bin`.
 
 use clap::Subcommand;
+use filegrid_common::typed_time;
 
 use super::{AssociationArg, AssociationOrKey};
 use crate::admin_client::AdminClient;
@@ -17,6 +18,19 @@ pub(super) enum Bin {
         /// New path [default: the old one].
         #[arg(long, value_name = "PATH")]
         to: Option<String>,
+        #[command(flatten)]
+        association: AssociationArg,
+    },
+    /// Restore what one account has deleted or replaced since a time. Without --yes, only show it.
+    Undo {
+        /// Name of the account, or AccessKey of the API user, as the list shows it.
+        account: String,
+        /// Beginning of the accident, such as "2027-01-31 14:30", "yesterday 18:00" or "2 hours ago".
+        #[arg(long, value_name = "TIME", value_parser = typed_time::parse)]
+        since: i64,
+        /// Restore the files. Those that are at their paths now go to the bin.
+        #[arg(long)]
+        yes: bool,
         #[command(flatten)]
         association: AssociationArg,
     },
@@ -41,6 +55,12 @@ impl Bin {
             Self::Restore { id, to, association } => {
                 client.restore_from_bin(key(association)?, id, to.as_deref())
             }
+            Self::Undo {
+                account,
+                since,
+                yes,
+                association,
+            } => client.undo_from_bin(key(association)?, account, *since, !yes),
             Self::Delete { id, all, association } => {
                 let id = id.as_deref().filter(|_| !all);
                 client.delete_from_bin(key(association)?, id)

@@ -56,6 +56,8 @@ impl BackupsJson {
             .unprotected
             .sort_by_cached_key(|one| (one.name.clone(), one.association));
         status.unprotected.dedup_by_key(|one| one.association);
+        status.further_targets.sort();
+        status.further_targets.dedup();
         Self {
             is_protected: has_protection && status.unprotected.is_empty() && !status.is_superseded,
             status,
@@ -70,10 +72,12 @@ fn add(all: &mut BackupStatus, group: BackupStatus) {
     all.is_current &= group.is_current;
     all.is_superseded |= group.is_superseded;
     all.unprotected.extend(group.unprotected);
+    all.further_targets.extend(group.further_targets);
     for target in group.targets {
         match all.targets.iter_mut().find(|known| known.id == target.id) {
             Some(known) => {
                 known.last_backup_at = known.last_backup_at.max(target.last_backup_at);
+                known.past_bytes += target.past_bytes;
                 known.error = known.error.take().or(target.error);
             }
             None => all.targets.push(target),
@@ -142,6 +146,7 @@ mod tests {
                 protects: true,
                 last_backup_at: Some(at),
                 error: error.map(str::to_owned),
+                ..BackupTarget::default()
             }],
             ..BackupStatus::default()
         }

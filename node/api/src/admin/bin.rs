@@ -8,7 +8,7 @@ use filegrid_http::exchange::Exchange;
 use filegrid_tree::Protocol;
 
 use super::{Admin, association_key};
-use crate::changes::bin::{read_page, restore};
+use crate::changes::bin::{read_page, restore, undo};
 
 impl Admin {
     pub(super) async fn list_bin(&self, exchange: &mut Exchange) -> Result<(), Error> {
@@ -21,6 +21,12 @@ impl Admin {
         let (files, id) = (self.enter(exchange).await?, exchange.parameter(1).to_owned());
         let (_, restored) = restore(exchange, &files, id).await?;
         self.json_of(exchange, &restored).await
+    }
+
+    pub(super) async fn undo_from_bin(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        let files = self.enter(exchange).await?;
+        let undone = undo(exchange, &files).await?;
+        self.json_of(exchange, &undone).await
     }
 
     pub(super) async fn delete_from_bin(&self, exchange: &mut Exchange) -> Result<(), Error> {

@@ -77,6 +77,7 @@ fn associations() -> Vec<Route<Admin>> {
         reads(&[]).open("POST", &format!("{user}/rotate"), Admin::rotate_secret),
         bin.paged().open(GET, &below("/bin"), Admin::list_bin),
         bin.open("DELETE", &below("/bin"), Admin::empty_bin),
+        bin.open("POST", &below("/bin/undo"), Admin::undo_from_bin),
         bin.open("DELETE", &below("/bin/{id}"), Admin::delete_from_bin),
         bin.open("POST", &below("/bin/{id}/restore"), Admin::restore_from_bin),
         accounts.open(GET, &below("/accounts"), Admin::list_accounts),

@@ -3,9 +3,9 @@
 use filegrid_auth::Scope;
 use filegrid_base::error::Error;
 use filegrid_base::page::Page;
-use filegrid_files::{BinItem, ChangeId, UserFiles};
+use filegrid_files::{Accident, BinItem, ChangeId, Undone, UserFiles};
 use filegrid_http::exchange::{Exchange, Response};
-use filegrid_tree::{DeletionKind, Spare};
+use filegrid_tree::{DeletionKind, Spare, TreePath};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -20,6 +20,10 @@ const PAGE_COUNT: usize = 250;
 ///
 /// A user with a root directory may see few of them.
 const STEPS_MAX_COUNT: usize = 40;
+/// Paths that the result of an undo names.
+const EXAMPLES_MAX_COUNT: usize = 10;
+/// Earliest beginning of an accident, in 1973.
+const SINCE_MIN_MS: i64 = 100_000_000_000;
 
 /// Entry of a bin in a response.
 #[derive(Serialize)]
@@ -54,12 +58,38 @@ struct RestoreRequest {
     to: Option<String>,
 }
 
+/// Request to restore everything that one user has deleted or replaced.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+struct UndoRequest {
+    deleted_by: String,
+    /// Unix milliseconds.
+    #[serde(deserialize_with = "body::number")]
+    since: u64,
+    #[serde(default, deserialize_with = "body::flag")]
+    dry_run: Option<bool>,
+    #[serde(default)]
+    cursor: Option<String>,
+}
+
+/// Result of a page of such a request.
+#[derive(Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct UndoneJson {
+    restored: u64,
+    /// Those of them that have displaced a file.
+    replaced: u64,
+    bytes: u64,
+    /// First of their paths.
+    examples: Vec<String>,
+    failed: Vec<serde_json::Value>,
+    cursor: Option<String>,
+}
+
 impl From<BinItem> for BinEntryJson {
     fn from(item: BinItem) -> Self {
-        let actor = &item.deletion.actor;
-        let name = Some(filegrid_base::history::split_actor_name(actor.kind(), actor.name()).0)
-            .filter(|name| !name.is_empty());
         Self {
+            deleted_by: item.deleted_by().to_owned(),
             id: item.id,
             path: item.path.to_string(),
             r#type: if item.is_directory { "directory" } else { "file" },
@@ -71,7 +101,6 @@ impl From<BinItem> for BinEntryJson {
             ),
             withdrawn: item.deletion.kind == DeletionKind::Withdrawn,
             deleted_at: item.deletion.time_ms,
-            deleted_by: name.unwrap_or(actor.kind()).to_owned(),
         }
     }
 }
@@ -115,7 +144,53 @@ pub(crate) async fn restore(
     Ok((change, json!({ "path": files.shown(&path).to_string() })))
 }
 
+/// Undoes an accident for one page of paths. Its cursor is the last path.
+pub(crate) async fn undo(exchange: &mut Exchange, files: &UserFiles) -> Result<UndoneJson, Error> {
+    let request: UndoRequest = body::read(exchange).await?;
+    // A time in seconds would silently select everything.
+    let since_ms = i64::try_from(request.since).ok().filter(|ms| *ms >= SINCE_MIN_MS);
+    let accident = Accident {
+        deleted_by: &request.deleted_by,
+        since_ms: since_ms
+            .ok_or_else(|| Error::BadRequest("since: expected Unix milliseconds".to_owned()))?,
+    };
+    let after = request.cursor.filter(|cursor| !cursor.is_empty());
+    let after = after.map(|path| TreePath::from_walk(&path));
+    let page = files
+        .bin()?
+        .undo(&accident, after, request.dry_run == Some(true))
+        .await?;
+    let mut json = UndoneJson {
+        cursor: page.last.map(|path| path.to_string()),
+        ..UndoneJson::default()
+    };
+    for (item, undone) in page.entries {
+        let path = item.path.to_string();
+        if let Undone::Failed(error) = undone {
+            let reason = match error.plain() {
+                Error::Internal(_) | Error::Damaged(_) => return Err(error),
+                _ => error.to_string(),
+            };
+            json.failed
+                .push(json!({"id": item.id, "path": path, "reason": reason}));
+            continue;
+        }
+        json.restored += 1;
+        json.replaced += u64::from(matches!(undone, Undone::Replaced));
+        json.bytes += item.bytes;
+        json.examples
+            .extend((json.examples.len() < EXAMPLES_MAX_COUNT).then_some(path));
+    }
+    Ok(json)
+}
+
 impl Api {
+    pub(crate) async fn undo_from_bin(&self, exchange: &mut Exchange, files: UserFiles) -> Result<(), Error> {
+        files.require(Scope::FileCreate)?;
+        let undone = undo(exchange, &files).await?;
+        self.json_of(exchange, &undone).await
+    }
+
     pub(crate) async fn list_bin(&self, exchange: &mut Exchange, files: UserFiles) -> Result<(), Error> {
         let page = read_page(exchange, &files).await?;
         self.send_list(exchange, &page).await

@@ -304,18 +304,10 @@ impl Engines {
                 overview => all.push(overview?),
             }
         }
-        let has_mirrors = registry
-            .resources_of(association, ResourceKind::Mirror)
-            .next()
-            .is_some();
-        let recovery = has_mirrors
-            .then(|| self.backups.recovery_health(association))
-            .transpose()?;
-        all.extend(
-            recovery
-                .filter(JobHealth::has_fault)
-                .map(|health| JobOverview::built_in("recovery", health)),
-        );
+        let recovery = self.backups.recovery_health(association)?;
+        if recovery.has_fault() {
+            all.push(JobOverview::built_in("recovery", recovery));
+        }
         Ok(all)
     }
 }

@@ -7,7 +7,7 @@ use filegrid_auth::{RegistryWriter, Scopes};
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::error_code::ErrorCode;
-use filegrid_common::registry::{Author, Registry, RegistryCommand};
+use filegrid_common::registry::{AssociationChange, Author, Registry, RegistryCommand};
 use filegrid_http::exchange::Exchange;
 use filegrid_tree::AssociationId;
 use serde::{Deserialize, Serialize};
@@ -29,8 +29,10 @@ const CONTEXT: &str = "setup";
 struct Setup(AssociationId, i64);
 
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
 struct SetupRequest {
+    #[serde(default, deserialize_with = "body::flag")]
+    keep_replaced: Option<bool>,
     token: String,
     username: String,
     password: String,
@@ -96,7 +98,7 @@ impl Api {
             &self.registrar,
             association,
             account.into_new(password_hash, &author)?,
-            author,
+            author.clone(),
         )
         .await?;
         // Of two simultaneous requests, the registry has ordered one first.
@@ -110,6 +112,17 @@ impl Api {
                 .submit(RegistryCommand::DeleteAccount { association, id })
                 .await?;
             return Err(ended());
+        }
+        if request.keep_replaced == Some(true) {
+            let change = AssociationChange {
+                keep_replaced: Some(true),
+                ..AssociationChange::default()
+            };
+            let command = RegistryCommand::ChangeAssociation {
+                key: association,
+                change,
+            };
+            self.registrar.submit_by(author, command).await?;
         }
         let login = registry.login_of(association, &request.username);
         self.created(exchange, &json!({"login": login})).await

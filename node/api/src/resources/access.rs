@@ -152,11 +152,7 @@ impl<'a> ResourceAccess<'a> {
         found
     }
 
-    /// Returns a resource that the caller may see.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::NotFound`].
+    /// Returns a resource that the caller may see, or else [`Error::NotFound`].
     pub(crate) fn find<S: ResourceSettings>(&self, id: &str) -> Result<Arc<Resource>, Error> {
         let registry = self.registrar.current();
         let resource = Uuid::try_parse(id)
@@ -470,6 +466,7 @@ impl<'a> ResourceAccess<'a> {
         }
         let mut settings: S = change_settings(&resource.settings, request.settings)?;
         settings.complete(clock::now_ms());
+        settings.continue_from(resource, &self.registrar.current());
         self.require_for_new(resource, &settings)?;
         if !resource.sealed.is_empty() && !settings.may_keep_credentials(&settings_of(resource)?) {
             resource.sealed.clear();

@@ -117,6 +117,9 @@ pub(crate) trait ResourceSettings: Serialize + DeserializeOwned + 'static {
     /// `now_ms` is the time in Unix milliseconds.
     fn complete(&mut self, _now_ms: i64) {}
 
+    /// Sets the fields that follow from the former settings, which `old` still has, or none.
+    fn continue_from(&mut self, _old: &Resource, _: &Registry) {}
+
     /// Sets the fields that follow from the credentials, as they are after a request.
     fn derive(&mut self, _credentials: &Fields) {}
 

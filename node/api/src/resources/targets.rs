@@ -6,6 +6,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use filegrid_auth::{Principal, Scope};
+use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::error_code::ErrorCode;
 use filegrid_common::cluster_version::Level;
@@ -44,7 +45,7 @@ impl ResourceSettings for TargetSettings {
     const SCOPE: Scope = Scope::TargetManage;
     const OPERATOR: OperatorRole = OperatorRole::Owner;
     const SHARED_FIELDS: &'static [&'static str] = &["name", "kind", "storageClass"];
-    const UNSTORED_DEFAULTS: &'static [&'static str] = &["association", "protects"];
+    const UNSTORED_DEFAULTS: &'static [&'static str] = &["association", "protects", "keepDays", "keptSince"];
     const NAME_FIELD: Option<&'static str> = Some("name");
 
     fn actions(rules: RouteRules) -> Vec<Route<Api>> {
@@ -62,6 +63,12 @@ impl ResourceSettings for TargetSettings {
 
     fn complete(&mut self, _: i64) {
         self.omit_defaults();
+    }
+
+    fn continue_from(&mut self, old: &Resource, registry: &Registry) {
+        // The default must neither end the rollback, nor fail in a cluster with older nodes.
+        let has_default = registry.cluster_version() >= Level::V0_6;
+        self.continue_past(settings_of(old).ok().as_ref(), has_default, clock::now_ms());
     }
 
     fn may_keep_credentials(&self, old: &Self) -> bool {

@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
-use filegrid_common::registry::{AssociationState, Registry, Resource, ResourceKind, Row, decode};
+use filegrid_common::registry::{AssociationState, Registry, Resource, ResourceKind, Row, RowChange, decode};
 use filegrid_files::KeptPath;
 use filegrid_store::saved_rows::with_prefix;
 use filegrid_tree::{AssociationId, View};
@@ -18,7 +18,7 @@ use filegrid_tree::{AssociationId, View};
 use super::Failure;
 use super::round::Edit;
 
-fn prefix_of(association: AssociationId) -> Vec<u8> {
+pub(crate) fn prefix_of(association: AssociationId) -> Vec<u8> {
     [&[0xfe][..], association.as_bytes()].concat()
 }
 
@@ -36,7 +36,8 @@ fn has_copy(kind: ResourceKind) -> bool {
     }
 }
 
-fn rows_of(state: &AssociationState) -> impl Iterator<Item = Row> {
+/// Returns the objects of an association that have copies.
+pub(crate) fn rows_of(state: &AssociationState) -> impl Iterator<Item = Row> {
     let users = state.users().map(|user| Row::User((**user).clone()));
     let accounts = state.accounts().map(|account| Row::Account((**account).clone()));
     let webhooks = state
@@ -93,16 +94,48 @@ pub(crate) fn unfit_rows(
     if unfit.iter().chain(unpaired.values()).any(is_rule) {
         unfit.extend(same.into_iter().filter(is_rule));
     }
+    Ok(unfit)
+}
+
+/// Disables objects of an association, except those that preserve files. Returns their names.
+pub(crate) fn disable(
+    registry: &mut Registry,
+    association: AssociationId,
+    rows: Vec<Row>,
+    reason: &str,
+) -> Vec<String> {
     let keeping: BTreeSet<_> = KeptPath::all(registry, association)
         .map(|kept| kept.rule)
         .collect();
     // A target may have the only content of its files.
     let preserves_files = |one: &Resource| one.kind == ResourceKind::Target || keeping.contains(&one.id);
-    unfit.retain(|row| !resource_of(row).is_some_and(preserves_files));
-    Ok(unfit)
+    let mut names = Vec::new();
+    for mut row in rows {
+        let (name, enabled) = match &mut row {
+            Row::User(user) => (format!("API user {}", user.access_key), &mut user.enabled),
+            Row::Account(account) => (format!("account {:?}", account.username), &mut account.enabled),
+            Row::Webhook(webhook) => {
+                reason.clone_into(&mut webhook.disabled_reason);
+                (format!("webhook {}", webhook.id), &mut webhook.enabled)
+            }
+            Row::Resource(resource) if !preserves_files(resource) => {
+                reason.clone_into(&mut resource.disabled_reason);
+                (
+                    format!("{} {}", resource.kind.name(), resource.id),
+                    &mut resource.enabled,
+                )
+            }
+            _ => continue,
+        };
+        if std::mem::take(enabled) {
+            names.push(name);
+            registry.put(RowChange::Put(row));
+        }
+    }
+    names
 }
 
-fn resource_of(row: &Row) -> Option<&Resource> {
+pub(crate) fn resource_of(row: &Row) -> Option<&Resource> {
     match row {
         Row::Resource(resource) => Some(resource),
         _ => None,

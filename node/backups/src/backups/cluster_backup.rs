@@ -1,7 +1,6 @@
 //! Backups of accounts, tree and keys of a single node, at the targets of its mirrors and archives.
 //!
-//! A node whose metadata member is embedded would lose them with its disk. These backups reach further back than
-//! rounds, and need no bucket.
+//! They are written only below the cluster version 0.6, because 0.5.0 reads rounds only from buckets.
 //!
 //! # Layout
 //!

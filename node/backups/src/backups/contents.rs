@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use filegrid_base::clock;
 use filegrid_common::backoff::Backoff;
-use filegrid_lifecycle::mirrors::{MirroredFiles, mirrors_in_buckets};
+use filegrid_lifecycle::mirrors::{MirroredFiles, running_bucket_mirrors};
 use filegrid_lifecycle::object_info::ObjectOwner;
 use filegrid_lifecycle::upload::{FileToUpload, TransferError, upload};
 use filegrid_store::{RemoteFileScan, StoreError};
@@ -19,9 +19,11 @@ use tokio::time::{sleep, sleep_until};
 use uuid::Uuid;
 
 use super::content_search::{self, ContentSearch, LocalFile};
+use super::old_rounds::horizon_ms;
 use super::progress::Part;
+use super::series::round_time_ms;
 use super::stored_contents::{ContentId, Inventory, StoredContents};
-use super::{Backup, Failure, RETRY_BACKOFF, TICK};
+use super::{Backup, Failure, RETRY_BACKOFF, TICK, past_contents};
 
 /// Shortest interval at which changes are read.
 const CHANGES_INTERVAL: Duration = Duration::from_millis(250);
@@ -37,7 +39,7 @@ const INVENTORY_INTERVAL: Duration = Duration::from_secs(86_400);
 const INVENTORY_MIN_BYTES: u64 = 1 << 30;
 /// Time between an inventory and its deletes, in which a restore can read the earlier state.
 const DELETE_DELAY: Duration = Duration::from_secs(600);
-/// Time after which the files of a failing mirror are copied.
+/// Time after which the files of a failing bucket mirror are copied.
 ///
 /// The operator cannot repair a tenant's target.
 const MIRROR_OUTAGE_MS: i64 = 900_000;
@@ -75,7 +77,7 @@ struct Copier<'a> {
     search: ContentSearch,
     /// Time since which the search has had work, in Unix milliseconds.
     searching_since: i64,
-    /// Mirrors whose files need no copy, with their revisions, and the time of the next look at them.
+    /// Bucket mirrors, whose files need no copy, with their revisions, and the time of the next look.
     mirrors: Vec<MirroredFiles>,
     revisions: Vec<(Uuid, u64)>,
     mirrors_at: Instant,
@@ -112,7 +114,7 @@ impl Backup<'_> {
 
     async fn upload_content(&self, file: &LocalFile) -> Result<(), TransferError> {
         let (association, row) = (self.job.key.association, &file.row);
-        let target = self.context.targets.open(association, self.target.id)?;
+        let target = self.open_contents()?;
         let bytes = row.size.min(target.part_bytes(row.size) * PARTS_COUNT as u64);
         let _turn = self
             .kind
@@ -152,12 +154,7 @@ impl Backup<'_> {
         }
         drop(view);
         if !is_needed {
-            context
-                .targets
-                .open(association, self.target.id)?
-                .store
-                .delete(&object.key.into())
-                .await?;
+            self.open_contents()?.store.delete(&object.key.into()).await?;
         }
         Ok(())
     }
@@ -201,6 +198,11 @@ impl<'a> Copier<'a> {
             backup.supervisor.time_slice(association),
         );
         client.take_changes(association, &watch).await?;
+        let target = backup.open_contents()?;
+        if target.settings.keep_days.is_some() {
+            let epoch = backup.context.registrar.current().epoch();
+            self.stored = StoredContents::with_past(past_contents::read(&target, epoch).await?);
+        }
         self.note_inventory(backup.take_inventory().await?)?;
         let (mut inventory, mut changes_at) = (Fuse::terminated(), clock::monotonic());
         loop {
@@ -282,7 +284,7 @@ impl<'a> Copier<'a> {
                 .ok()?
                 .failing_since
         };
-        let mirrors: Vec<_> = mirrors_in_buckets(&registry, association)
+        let mirrors: Vec<_> = running_bucket_mirrors(&registry, association)
             .filter(|mirror| {
                 failing_since(mirror.id).is_none_or(|since| clock::now_ms() - since < MIRROR_OUTAGE_MS)
             })
@@ -377,7 +379,7 @@ impl<'a> Copier<'a> {
         }
     }
 
-    /// Deletes some contents to which neither the tree nor the last round refers. Returns true if it did.
+    /// Deletes some contents to which neither the tree nor a kept round refers. Returns true if it did.
     ///
     /// No upload begins meanwhile, so none can pass the delete of its key.
     async fn delete_next(&mut self, now: Instant) -> bool {
@@ -393,10 +395,7 @@ impl<'a> Copier<'a> {
                 .job
                 .status()
                 .has_saved(Part::Rows, self.inventory_at, &registry.current());
-        let ids =
-            std::iter::from_fn(|| is_due.then(|| self.stored.take_unneeded())?).take(REQUESTS_MAX_COUNT);
-        let results = join_all(ids.map(|id| backup.delete_content(id))).await;
-        if let Some(error) = results.into_iter().find_map(Result::err) {
+        if is_due && let Err(error) = self.delete_expired().await {
             // Some buckets refuse deletes. The next inventory finds the contents again.
             tracing::info!(
                 %association,
@@ -409,7 +408,21 @@ impl<'a> Copier<'a> {
         is_due
     }
 
+    async fn delete_expired(&mut self) -> Result<(), Failure> {
+        let (backup, target) = (self.backup, self.backup.open_contents()?);
+        if let Some(horizon_ms) = horizon_ms(&target)
+            && let Some(past) = self.stored.spare_past(round_time_ms(), horizon_ms)
+        {
+            past_contents::write(&target, backup.context.registrar.current().epoch(), past).await?;
+            self.stored.note_recorded();
+        }
+        let ids = std::iter::from_fn(|| self.stored.take_unneeded()).take(REQUESTS_MAX_COUNT);
+        let results = join_all(ids.map(|id| backup.delete_content(id))).await;
+        results.into_iter().collect()
+    }
+
     fn publish(&self, now: Instant) {
+        self.backup.job.status().past_bytes = self.stored.past_bytes;
         let searching_since = (!self.search.is_over()).then_some(self.searching_since);
         let Some(since) = self.wanted.oldest_ms().into_iter().chain(searching_since).min() else {
             return self.backup.note_saved(Part::Contents, now);

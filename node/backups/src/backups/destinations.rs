@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use filegrid_common::cluster_version::Level;
 use filegrid_common::registry::{Registry, RegistryPosition, Resource, ResourceKind};
 use filegrid_lifecycle::context::LifecycleContext;
 use filegrid_store::RemoteFileScan;
@@ -13,12 +14,16 @@ use filegrid_targets::TargetSettings;
 use filegrid_tree::AssociationId;
 use uuid::Uuid;
 
+use super::status::FurtherTarget;
+
 /// Target that receives backups.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Destination {
     pub name: String,
-    /// True for a bucket whose objects can be read at once. Other targets only get backups of the member.
+    /// False only below the cluster version 0.6, for a target that is no bucket with readable objects.
     pub has_rounds: bool,
+    /// True for a single server below that version, which 0.5.0 must be able to restore.
+    pub has_member_backups: bool,
     pub protects: bool,
 }
 
@@ -27,6 +32,8 @@ pub(super) struct Destinations {
     pub targets: BTreeMap<Uuid, Destination>,
     /// True if a single server has files at targets, and none of these may receive its backups.
     pub is_lacking: bool,
+    /// Other targets that have the only content of some files.
+    pub further: Vec<FurtherTarget>,
     /// Registry from which they are.
     pub registry: Option<RegistryPosition>,
 }
@@ -55,34 +62,47 @@ impl Destinations {
     /// Finds the trusted targets that protect the installation, have files, or will get some.
     pub(super) async fn find(context: &LifecycleContext, registry: &Registry) -> Self {
         let is_single = context.cluster.member_store().is_some();
+        let has_one_format = registry.cluster_version() >= Level::V0_6;
         // The target of a flow belongs to a partner, who would process the backup.
         let users = registry
             .resources()
             .filter(|resource| resource.enabled && resource.kind != ResourceKind::Flow);
         let used: BTreeSet<_> = users.flat_map(|resource| &resource.uses).collect();
-        let (mut targets, mut has_files) = (BTreeMap::new(), false);
+        // Only archives and bucket mirrors take contents away from the node.
+        let holders = registry
+            .resources()
+            .filter(|resource| resource.kind == ResourceKind::Retention || resource.is_bucket_mirror());
+        let holding: BTreeSet<_> = holders.flat_map(|resource| &resource.uses).collect();
+        let is_protected = registry
+            .resources_of(AssociationId::NIL, ResourceKind::Target)
+            .any(|target| target.protects());
+        let (mut targets, mut further, mut has_files) = (BTreeMap::new(), Vec::new(), false);
         for target in registry
             .resources()
             .filter(|resource| resource.kind == ResourceKind::Target)
         {
             let protects = target.protects();
-            if !(protects
-                || used.contains(&target.id)
-                || (is_single && has_content(context, registry, target).await))
-            {
+            let has_content = !protects
+                && (is_protected || (is_single && !used.contains(&target.id)))
+                && has_content(context, registry, target).await;
+            if is_protected && !protects && (has_content || holding.contains(&target.id)) {
+                further.push(FurtherTarget::of(target));
+            }
+            if !(protects || used.contains(&target.id) || (is_single && has_content)) {
                 continue;
             }
             has_files = true;
             if trusted_target(registry, target.id).is_some()
                 && let Ok(settings) = serde_json::from_str::<TargetSettings>(&target.settings)
-                && let has_rounds = settings.check_bucket_mode().is_ok()
-                && (is_single || (has_rounds && is_operators(target)))
+                && let is_bucket = settings.check_bucket_mode().is_ok()
+                && (is_single || (is_bucket && is_operators(target)))
             {
                 targets.insert(
                     target.id,
                     Destination {
                         name: settings.name,
-                        has_rounds,
+                        has_rounds: is_bucket || has_one_format,
+                        has_member_backups: is_single && !has_one_format,
                         protects,
                     },
                 );
@@ -91,6 +111,7 @@ impl Destinations {
         Self {
             is_lacking: is_single && has_files && targets.is_empty(),
             targets,
+            further,
             registry: Some(registry.position()),
         }
     }

@@ -6,10 +6,12 @@
 //! | module | contents |
 //! |---|---|
 //! | `destinations` | the targets that receive backups |
-//! | `series`, `round` | when rounds of rows are written and removed; their names and bytes |
+//! | `newer_backup` | the comparison that keeps older data from displacing a backup |
+//! | `series`, `round` | when rounds of rows are written; their names and bytes |
+//! | `old_rounds`, `past_contents` | how long earlier rounds stay; since when contents have been unneeded |
 //! | `tree_rows`, `access_rows`, `registry_rows`, `server_keys` | what the rounds contain |
 //! | `contents`, `content_search`, `stored_contents` | contents of files at a protecting target |
-//! | `cluster_backup` | hourly backups of an embedded member, which any kind of target takes |
+//! | `cluster_backup` | hourly backups of an embedded member, only below the cluster version 0.6 |
 //! | `backup_upload`, `sealed_file` | upload and encryption |
 //! | `progress`, `saved_rounds`, `status` | what is saved; how other jobs wait for it; what the operator sees |
 
@@ -19,6 +21,9 @@ pub(crate) mod cluster_backup;
 mod content_search;
 mod contents;
 mod destinations;
+mod newer_backup;
+mod old_rounds;
+mod past_contents;
 mod progress;
 pub(crate) mod registry_rows;
 pub(crate) mod round;
@@ -51,7 +56,8 @@ use filegrid_targets::{OpenTarget, TargetError};
 use filegrid_tree::AssociationId;
 use futures::StreamExt as _;
 use futures::future::LocalBoxFuture;
-use tokio::sync::watch;
+use parking_lot::Mutex;
+use tokio::sync::{OnceCell, watch};
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
@@ -63,7 +69,7 @@ use self::tree_rows::TreeRows;
 use crate::recovery::{self, Recovery};
 
 pub use self::server_keys::ServerKeys;
-pub use self::status::{BackupStatus, BackupTarget, Unprotected};
+pub use self::status::{BackupStatus, BackupTarget, FurtherTarget, Unprotected};
 
 /// Interval at which a job checks something that it waits for.
 const POLL: Duration = Duration::from_millis(250);
@@ -87,7 +93,7 @@ const UPLOADS_LIMIT: Limit = Limit::Shared {
 };
 
 /// Cause of a failure, which only a person reads.
-pub(crate) type Failure = Box<dyn std::error::Error + Send + Sync>;
+pub type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 /// Backups of this node, and the recovery of its lost files. All shards share them.
 #[derive(Clone)]
@@ -108,6 +114,7 @@ impl Backups {
             keys: OnceLock::new(),
             destinations: watch::Sender::default(),
             emptied: watch::Sender::default(),
+            compared: Mutex::default(),
             rounds: Turns::new(ROUNDS_LIMIT),
             registry_rounds: Turns::new(ROUNDS_LIMIT),
             uploads: Turns::new(UPLOADS_LIMIT),
@@ -212,6 +219,8 @@ pub(crate) struct BackupKind {
     destinations: watch::Sender<Destinations>,
     /// How often each target has lost objects. Its jobs then begin again, and so write all that is missing.
     emptied: watch::Sender<BTreeMap<Uuid, u64>>,
+    /// Targets that were compared with the data of this node.
+    compared: Mutex<BTreeMap<Uuid, Arc<OnceCell<()>>>>,
     rounds: Arc<Turns>,
     /// The other rounds keep their turns while they wait for these.
     registry_rounds: Arc<Turns>,
@@ -338,6 +347,13 @@ impl Backup<'_> {
         self.context.targets.open(self.target.association, self.target.id)
     }
 
+    /// Opens the part of the target that belongs to the association of the job.
+    fn open_contents(&self) -> Result<Arc<OpenTarget>, TargetError> {
+        self.context
+            .targets
+            .open(self.job.key.association, self.target.id)
+    }
+
     /// Waits until this target has the present registry.
     ///
     /// Otherwise a restore could have the files of a folder, and lack the closing of that folder.
@@ -351,7 +367,10 @@ impl Backup<'_> {
 
     async fn write(&self, destination: Option<&Destination>) -> Infallible {
         let Some(&Destination {
-            has_rounds, protects, ..
+            has_rounds,
+            has_member_backups,
+            protects,
+            ..
         }) = destination
         else {
             return pending().await;
@@ -362,12 +381,16 @@ impl Backup<'_> {
             self.note_waiting(Part::Rows);
             sleep(POLL).await;
         }
-        let is_single = self.context.cluster.member_store().is_some();
+        let mut backoff = RETRY_BACKOFF;
+        while let Err(error) = self.look_for_newer_backup().await {
+            self.note_failure(Part::Rows, &error);
+            sleep(backoff.next_delay()).await;
+        }
         tokio::select! {
             biased;
             never = async { self.write_rounds(TreeRows::new(self)).await }, if has_rounds => never,
             never = self.write_rounds(RegistryRows::new(self)), if has_rounds && is_node => never,
-            never = self.write_member_backups(has_rounds), if is_single && is_node => never,
+            never = self.write_member_backups(has_rounds), if has_member_backups && is_node => never,
             never = self.copy_contents(), if protects && !is_node => never,
             never = pending() => never,
         }

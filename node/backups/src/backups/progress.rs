@@ -52,6 +52,8 @@ pub(crate) struct Progress {
     pub(super) saved_accounts: Option<Arc<AssociationState>>,
     /// Registry of the last backup of the member, if any other one makes a backup due.
     pub(super) member_registry: Option<RegistryPosition>,
+    /// Bytes of the rounds and contents that the present state does not need, as of the last inventory.
+    pub(super) past_bytes: u64,
     /// Ends the pause before the next round.
     pub(super) hurry: watch::Sender<()>,
 }

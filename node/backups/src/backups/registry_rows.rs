@@ -11,9 +11,9 @@ use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
 
-use filegrid_base::uring;
+use filegrid_base::{clock, uring};
 use filegrid_common::registry::{Registry, RowChange, decode};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::progress::Part;
 use super::round::{Edit, Header, Stream};
@@ -22,12 +22,15 @@ use super::{Backup, Failure, POLL};
 
 const FILE: u8 = b'f';
 const ROW: u8 = b'r';
+/// Longest interval between two rounds, by which a check tells an idle installation from a dead backup.
+pub(crate) const SIGN_OF_LIFE_INTERVAL: Duration = Duration::from_secs(3600);
 
 pub(super) struct RegistryRows<'a> {
     backup: &'a Backup<'a>,
     /// Hash of each value in the last round.
     saved: BTreeMap<Vec<u8>, u64>,
     hasher: RandomState,
+    taken_at: Instant,
 }
 
 impl<'a> RegistryRows<'a> {
@@ -36,7 +39,16 @@ impl<'a> RegistryRows<'a> {
             backup,
             saved: BTreeMap::new(),
             hasher: RandomState::new(),
+            taken_at: Instant::now(),
         }
+    }
+
+    /// Returns the time for which the oldest unsaved change of any association has waited, in milliseconds.
+    fn longest_wait_ms(&self) -> i64 {
+        let jobs = self.backup.supervisor.jobs();
+        let own = jobs.iter().filter(|job| job.key.id == self.backup.target.id);
+        let since = own.filter_map(|job| job.status().parts.get(&Part::Rows)?.waiting_since);
+        since.min().map_or(0, |since| (clock::now_ms() - since).max(0))
     }
 }
 
@@ -50,14 +62,19 @@ impl RowSource for RegistryRows<'_> {
 
     async fn wait_for_change(&self) {
         let Backup { job, context, .. } = self.backup;
-        while job.status().registry == Some(context.registrar.current().position()) {
+        while job.status().registry == Some(context.registrar.current().position())
+            && self.taken_at.elapsed() < SIGN_OF_LIFE_INTERVAL
+        {
             sleep(POLL).await;
         }
     }
 
-    async fn take(&mut self, is_full: bool, _: &mut Header) -> Result<Edits, Failure> {
+    async fn take(&mut self, is_full: bool, header: &mut Header) -> Result<Edits, Failure> {
         let (registry, hasher) = (self.backup.context.registrar.current(), self.hasher.clone());
         self.backup.job.status().registry = Some(registry.position());
+        self.taken_at = Instant::now();
+        header.position = (registry.epoch(), registry.revision());
+        header.saved_until_ms = Some(header.taken_ms - self.longest_wait_ms());
         let mut old = if is_full {
             BTreeMap::new()
         } else {

@@ -41,6 +41,12 @@ pub(crate) enum Stream {
     Operators(u64),
 }
 
+impl Stream {
+    pub(crate) fn directory(self) -> Path {
+        format!("{DIRECTORY}/{self}").into()
+    }
+}
+
 impl fmt::Display for Stream {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -121,6 +127,12 @@ pub(crate) struct Header {
     pub created_at: Option<i64>,
     /// Periods of which its rows know nothing.
     pub history: DataHistory,
+    /// Epoch and revision of the registry in its rounds.
+    pub position: (u64, u64),
+    /// In a round of the registry, the Unix milliseconds up to which the node has saved all associations.
+    ///
+    /// `None` from a version that writes no such round while nothing changes.
+    pub saved_until_ms: Option<i64>,
 }
 
 /// Change of the saved rows.

@@ -4,14 +4,16 @@ use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::time::Duration;
 
-use filegrid_base::{clock, uring};
-use filegrid_targets::OpenTarget;
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use bytes::Bytes;
+use filegrid_base::{clock, trusted_clock, uring};
+use filegrid_targets::{OpenTarget, TargetError};
+use futures::TryStreamExt as _;
 use object_store::ObjectStoreExt as _;
 use object_store::path::Path;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::backup_upload::BackupUpload;
+use super::old_rounds::remove_old;
 use super::progress::Part;
 use super::round::{DIRECTORY, Edit, FORMAT, Header, RoundName, RoundWriter, Stream};
 use super::{Backup, Failure, RETRY_BACKOFF};
@@ -28,8 +30,6 @@ const ROUND_MIN_BYTES: u64 = 16 << 10;
 const SERIES_MIN_BYTES: u64 = 1 << 20;
 /// Bytes of a round that are encoded at a time.
 const STEP_BYTES: usize = 1 << 20;
-/// Deletes of old rounds in flight.
-const DELETES_MAX_COUNT: usize = 16;
 
 /// Edits of a round, in pages. Reading them blocks.
 pub(super) type Edits = Box<dyn Iterator<Item = Result<Vec<Edit>, Failure>> + Send>;
@@ -58,17 +58,35 @@ struct OpenSeries {
     /// ID of its secrets key. After a replacement, the operator may discard that key.
     key_id: String,
     checked_at: Instant,
+    /// Time of its last round. A restore of the past relies on times that rise within a series.
+    taken_ms: i64,
+    /// True if earlier series may still have to be removed.
+    has_old: bool,
+}
+
+/// What a run of a job remembers from one series to the next.
+#[derive(Default)]
+struct Writer {
+    /// Last round that was written. Listings begin at its series, and so skip the kept past.
+    last: Option<RoundName>,
+    /// See [`BackupUpload::begin`].
+    is_refused: bool,
+}
+
+/// Returns the Unix milliseconds for a round, without the leaps that the node has noticed.
+pub(super) fn round_time_ms() -> i64 {
+    trusted_clock::corrected_ms().unwrap_or_else(trusted_clock::stamp_ms)
 }
 
 impl Backup<'_> {
     /// Writes rounds while rows change.
     pub(super) async fn write_rounds<S: RowSource>(&self, mut source: S) -> Infallible {
         let (mut open, mut backoff, mut hurry) = (None, RETRY_BACKOFF, self.job.status().hurry.subscribe());
-        let mut is_refused = false;
+        let mut writer = Writer::default();
         loop {
             let begun = Instant::now();
             // The failed request may still arrive, so its series takes no further round.
-            let mut series = match self.write_round(&mut source, open.take(), &mut is_refused).await {
+            let mut series = match self.write_round(&mut source, open.take(), &mut writer).await {
                 Ok(series) => series,
                 Err(error) => {
                     self.note_failure(S::PART, &error);
@@ -106,7 +124,7 @@ impl Backup<'_> {
                 }
             {
                 series.checked_at = Instant::now();
-                if !self.is_newest_and_whole(series.next).await.unwrap_or(false) {
+                if !self.is_newest_and_whole(series).await.unwrap_or(false) {
                     return false;
                 }
             }
@@ -117,10 +135,9 @@ impl Backup<'_> {
         }
     }
 
-    async fn is_newest_and_whole(&self, next: RoundName) -> Result<bool, Failure> {
-        let target = self.open_target()?;
-        let mut earlier = list_rounds(&target, Some(next.stream)).await?;
-        let names = earlier.split_off(&RoundName { number: 0, ..next });
+    async fn is_newest_and_whole(&self, series: &mut OpenSeries) -> Result<bool, Failure> {
+        let (target, next) = (self.open_target()?, series.next);
+        let names = list_from(&target, next).await?;
         // A later series of another writer may have removed this one, which is no loss.
         if names.iter().all(|name| name.number > 0) {
             let id = self.target.id;
@@ -131,9 +148,8 @@ impl Backup<'_> {
         }
         let own = (0..next.number).map(|number| RoundName { number, ..next });
         let is_whole = names.into_iter().eq(own);
-        if is_whole {
-            // Deletes may have failed when the series began.
-            remove_old(&target, &earlier).await;
+        if is_whole && series.has_old {
+            series.has_old = remove_old(&target, next).await;
         }
         Ok(is_whole)
     }
@@ -143,35 +159,40 @@ impl Backup<'_> {
         &self,
         source: &mut S,
         open: Option<OpenSeries>,
-        is_refused: &mut bool,
+        writer: &mut Writer,
     ) -> Result<OpenSeries, Failure> {
         self.note_waiting(S::PART);
-        let (context, target, mut earlier) = (self.context, self.open_target()?, BTreeSet::new());
+        let (context, target) = (self.context, self.open_target()?);
         let _turn = self.kind.take_turn(S::PART, self.target.id).await;
-        let mut series = if let Some(series) = open {
+        let mut series = if let Some(series) = open.filter(|series| series.taken_ms <= round_time_ms()) {
             series
         } else {
-            earlier = list_rounds(&target, Some(source.stream())).await?;
+            let earlier = match writer.last {
+                Some(last) => list_from(&target, last).await?,
+                None => list_rounds(&target, Some(source.stream())).await?,
+            };
             self.update(S::PART, |progress| progress.has_earlier = !earlier.is_empty());
             // A restore takes the highest series, also after the clock was set back.
             let after = earlier.last().map_or(0, |last| last.series.saturating_add(1));
             OpenSeries {
                 next: RoundName {
                     stream: source.stream(),
-                    series: after.max(clock::now_ms().unsigned_abs()),
+                    series: after.max(round_time_ms().unsigned_abs()),
                     number: 0,
                 },
                 room_bytes: 0,
                 key_id: context.registrar.secrets().key_id(),
                 checked_at: Instant::now(),
+                taken_ms: 0,
+                has_old: !earlier.is_empty(),
             }
         };
         let name = series.next;
-        let mut upload = BackupUpload::begin(&target, name.location(), is_refused).await?;
+        let mut upload = BackupUpload::begin(&target, name.location(), &mut writer.is_refused).await?;
         let taken = clock::monotonic();
         let mut header = Header {
             format: FORMAT,
-            taken_ms: clock::now_ms(),
+            taken_ms: round_time_ms(),
             target: self.target.id,
             node: context.node,
             logs: context.logs,
@@ -194,12 +215,15 @@ impl Backup<'_> {
             }
         };
         self.note_saved(S::PART, taken);
+        (writer.last, series.taken_ms) = (Some(name), header.taken_ms);
         series.next.number += 1;
         series.room_bytes = match name.number {
             0 => bytes.max(SERIES_MIN_BYTES),
             _ => series.room_bytes.saturating_sub(bytes.max(ROUND_MIN_BYTES)),
         };
-        remove_old(&target, &earlier).await;
+        if name.number == 0 && series.has_old {
+            series.has_old = remove_old(&target, name).await;
+        }
         Ok(series)
     }
 }
@@ -225,28 +249,32 @@ async fn send(upload: &mut BackupUpload<'_>, writer: RoundWriter, edits: Edits) 
     Ok(sent_bytes)
 }
 
+/// Returns the bytes of a round; `None` if it is missing.
+pub(crate) async fn fetch_round(target: &OpenTarget, name: RoundName) -> Result<Option<Bytes>, TargetError> {
+    match target.store.get(&name.location()).await {
+        Err(object_store::Error::NotFound { .. }) => Ok(None),
+        found => Ok(Some(found?.bytes().await?)),
+    }
+}
+
 /// Lists the rounds of one stream, or of all.
 pub(crate) async fn list_rounds(
     target: &OpenTarget,
     stream: Option<Stream>,
-) -> Result<BTreeSet<RoundName>, filegrid_targets::TargetError> {
-    let directory = stream.map_or_else(|| DIRECTORY.to_owned(), |stream| format!("{DIRECTORY}/{stream}"));
-    let objects = target.store.list(Some(&Path::from(directory)));
+) -> Result<BTreeSet<RoundName>, TargetError> {
+    let directory = stream.map_or_else(|| DIRECTORY.into(), Stream::directory);
+    let objects = target.store.list(Some(&directory));
     let names = objects.try_filter_map(async |object| Ok(RoundName::parse(&object.location)));
     Ok(names.try_collect().await?)
 }
 
-/// Removes the earlier series of a stream, except for the last one that has its full round.
-async fn remove_old(target: &OpenTarget, earlier: &BTreeSet<RoundName>) {
-    let kept = earlier
-        .iter()
-        .rfind(|name| name.number == 0)
-        .map(|name| name.series);
-    let old = earlier.iter().filter(|name| Some(name.series) < kept);
-    let delete = async |name: &RoundName| target.store.delete(&name.location()).await;
-    let deletes = stream::iter(old).map(delete).buffer_unordered(DELETES_MAX_COUNT);
-    // Some buckets refuse deletes, which is no failure of the backup.
-    if let Err(error) = deletes.try_collect::<()>().await {
-        tracing::info!(target = %target.id, %error, "cannot remove an old round of the backup");
-    }
+/// Lists the series of a round, and the later ones of its stream.
+async fn list_from(target: &OpenTarget, round: RoundName) -> Result<BTreeSet<RoundName>, Failure> {
+    let directory = round.stream.directory();
+    let offset = Path::from(format!("{directory}/{:015}", round.series));
+    let objects = target.store.list_with_offset(Some(&directory), &offset);
+    let names = objects.try_filter_map(async |object| {
+        Ok(RoundName::parse(&object.location).filter(|name| name.series >= round.series))
+    });
+    Ok(names.try_collect().await.map_err(TargetError::from)?)
 }

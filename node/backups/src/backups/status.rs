@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use filegrid_base::clock;
 use filegrid_base::metrics::BackupHealth;
-use filegrid_common::registry::{Registry, ResourceKind};
+use filegrid_common::registry::{Registry, Resource, ResourceKind};
 use filegrid_jobs::{Fault, JobHealth, JobKey, JobState, Subject, Supervisor};
-use filegrid_lifecycle::mirrors::{MirroredFiles, mirrors_in_buckets};
+use filegrid_lifecycle::mirrors::{MirroredFiles, running_bucket_mirrors};
+use filegrid_targets::TargetSettings;
 use filegrid_tree::AssociationId;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -17,6 +18,8 @@ use super::progress::Part;
 
 /// Time after which changes that wait without an error are a fault. A restored node waits for a minute.
 const LATE_MS: i64 = 90_000;
+/// Time after the beginning of the past by which its first rounds are written.
+const FIRST_ROUNDS_MS: i64 = 15_000;
 /// Time after which a fault raises the alarm.
 const STALE_MS: i64 = 300_000;
 /// Lag from which on a mirror does not count as a backup.
@@ -30,12 +33,40 @@ pub struct BackupStatus {
     pub last_backup_at: Option<i64>,
     /// True if there are backups, and they have all changes.
     pub is_current: bool,
-    /// True if a restored installation has taken over a bucket.
+    /// True if a restored installation has taken over a bucket, or a bucket is newer than the node.
     pub is_superseded: bool,
     /// Targets that receive backups.
     pub targets: Vec<BackupTarget>,
     /// Associations that a restore would not bring back whole.
     pub unprotected: Vec<Unprotected>,
+    /// Targets that a restore needs besides a protecting one.
+    #[serde(default)]
+    pub further_targets: Vec<FurtherTarget>,
+}
+
+/// Target of an archive or a bucket mirror, which may have the only content of some files.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct FurtherTarget {
+    /// Its name.
+    pub name: String,
+    /// Its ID.
+    pub id: Uuid,
+    /// Its owner; `None` for the operator.
+    pub association: Option<AssociationId>,
+}
+
+impl FurtherTarget {
+    pub(super) fn of(target: &Resource) -> Self {
+        Self {
+            name: settings_of(target).map(|one| one.name).unwrap_or_default(),
+            id: target.id,
+            association: Some(target.association).filter(|owner| !owner.is_nil()),
+        }
+    }
+}
+
+fn settings_of(target: &Resource) -> Option<TargetSettings> {
+    serde_json::from_str(&target.settings).ok()
 }
 
 /// Target that receives backups.
@@ -52,6 +83,15 @@ pub struct BackupTarget {
     pub last_backup_at: Option<i64>,
     /// Reason why it lacks changes.
     pub error: Option<String>,
+    /// Days for which it keeps earlier states.
+    #[serde(default)]
+    pub keep_days: u16,
+    /// Oldest time that it keeps; `None` if it keeps no past.
+    #[serde(default)]
+    pub restorable_since: Option<i64>,
+    /// Bytes of its objects that the present state does not need, as of the last inventories.
+    #[serde(default)]
+    pub past_bytes: u64,
 }
 
 /// Association that a restore would not bring back whole.
@@ -87,6 +127,12 @@ impl Survey {
         for (&id, destination) in &destinations.targets {
             let shown = &mut survey.targets.entry(id).or_default().shown;
             (shown.id, shown.name, shown.protects) = (id, destination.name.clone(), destination.protects);
+            let target = registry.resource(AssociationId::NIL, id);
+            if let Some(settings) = target.and_then(|target| settings_of(target)) {
+                shown.keep_days = settings.keep_days.unwrap_or(0);
+                let first_ms = settings.kept_since.map(|since| since + FIRST_ROUNDS_MS);
+                shown.restorable_since = settings.kept_from_ms(now_ms).max(first_ms);
+            }
         }
         for job in supervisor.jobs() {
             let Some(SurveyedTarget {
@@ -99,6 +145,7 @@ impl Survey {
             };
             let (may_run, status) = (job.may_run(), job.status());
             *has_work |= status.parts.is_empty() || !may_run;
+            target.past_bytes += status.past_bytes;
             for (part, progress) in &status.parts {
                 *has_work |= !status.is_current(*part, registry);
                 let is_late = progress
@@ -162,7 +209,9 @@ pub(super) fn status_of(supervisor: &Supervisor<BackupKind>) -> BackupStatus {
     let is_superseded = |association| context.registrar.registry().is_superseded(association);
     let reason_for = |association| {
         if is_superseded(association) {
-            return Some("a restored installation has taken over its bucket".to_owned());
+            return Some(
+                "a restored installation has taken over its bucket, or the bucket is newer".to_owned(),
+            );
         }
         let gaps = destinations.targets.iter().map(|(id, destination)| {
             let gap = survey
@@ -196,6 +245,7 @@ pub(super) fn status_of(supervisor: &Supervisor<BackupKind>) -> BackupStatus {
             || unprotected.iter().any(|own| is_superseded(own.association)),
         targets: survey.targets.into_values().map(|target| target.shown).collect(),
         unprotected,
+        further_targets: destinations.further,
     }
 }
 
@@ -216,7 +266,7 @@ fn mirror_gap(
     };
     let behind = |mirror: Uuid| format!("its mirror {mirror} is stopped, fails or is behind");
     if is_protected {
-        let mut mirrors = mirrors_in_buckets(registry, association).map(|mirror| mirror.id);
+        let mut mirrors = running_bucket_mirrors(registry, association).map(|mirror| mirror.id);
         return mirrors.find(|mirror| sound_status(*mirror).is_none()).map(behind);
     }
     let mut gap = "no mirror has all of its files".to_owned();
@@ -239,8 +289,9 @@ pub(super) fn health_of(supervisor: &Supervisor<BackupKind>) -> JobHealth {
     let (registry, destinations) = (context.registrar.current(), kind.destinations.borrow().clone());
     let (survey, mut faults) = (Survey::take(supervisor, &destinations, &registry), Vec::new());
     if context.registrar.registry().is_superseded(AssociationId::NIL) {
-        let cause = "a restored installation has taken over the bucket";
-        let remedy = "stop this installation, or stop the other one and run filegridctl reclaim";
+        let cause =
+            "a restored installation has taken over the bucket, or this one has started from older data";
+        let remedy = "restore from the bucket, or stop any other installation and run filegridctl reclaim";
         faults.push(Fault::new(Subject::Job, JobState::Stopped, cause, remedy));
     }
     let operators = registry.resources_of(AssociationId::NIL, ResourceKind::Target);

@@ -208,7 +208,7 @@ impl TreeRecovery<'_> {
             Some(row) => self.age(source).is_after_loss(row) && arrived_ms + 1000 <= ms_of(row.version),
             None => version.is_none() && !is_conflict && !is_of_gap && self.missing.borrow().has_path(&path),
         };
-        let may_be_later = may_be_later && takes_later && !is_superseded;
+        let may_be_later = may_be_later && takes_later && !is_superseded && source.may_publish(&path);
         let may_be_missing = self
             .missing
             .borrow()

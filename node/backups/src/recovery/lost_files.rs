@@ -252,7 +252,7 @@ impl TreeRecovery<'_> {
             let location = source.location(key.clone(), &object.etag);
             match self.relate(source, &key, &object, row).await {
                 Relation::Same => same = same.or(Some(location)),
-                Relation::Later if later.as_ref().is_none_or(is_latest) => {
+                Relation::Later if source.may_publish(path) && later.as_ref().is_none_or(is_latest) => {
                     later = Some((object, location));
                 }
                 Relation::Undated => undated = undated.or(Some((object, location))),

@@ -42,6 +42,9 @@ pub(crate) struct LostTree {
     lost_at_ms: i64,
     /// True if the directories exist again.
     has_directories: bool,
+    /// True if a restore has returned to an earlier moment, so that no later file may come back.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_past: bool,
 }
 
 impl LostTree {
@@ -57,6 +60,7 @@ impl LostTree {
             },
             lost_at_ms: clock::now_ms(),
             has_directories: false,
+            is_past: false,
         }
     }
 
@@ -312,6 +316,7 @@ mod tests {
             last_event: 1,
             known_until_ms: 2,
             lost_at_ms: 3,
+            is_past: false,
             has_directories: true,
         };
         let write = |row| {

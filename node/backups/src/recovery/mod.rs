@@ -48,7 +48,7 @@ use self::source::{Source, search_requests, search_requests_of, sources_of};
 
 pub(crate) use self::lost_logs::{LostTree, UNSEARCHED_FILE, lost_trees, row_of};
 pub use self::lost_logs::{continue_lost_logs, include_unsearched, prepare_log};
-pub(crate) use self::source::unsearched_since;
+pub(crate) use self::source::{RETURNED_TO_THE_PAST, unsearched_since};
 
 /// Interval at which requests of users and new mirrors are noticed.
 const TICK: Duration = Duration::from_secs(1);
@@ -191,11 +191,11 @@ impl JobKind for Recovery {
         if is_fetched || !supervisor.kind.recovering.lock().contains(&key.association) {
             return Ok(JobHealth::default());
         }
-        let cause = "the contents of some lost files are still only at their mirrors";
+        let cause = "the contents of some lost files are still only at their mirrors or in the backup";
         Ok(JobHealth::fault(
             JobState::Failing,
             cause,
-            "keep the targets of the mirrors reachable",
+            "keep those targets reachable, and make room on the disk",
         ))
     }
 
@@ -289,6 +289,7 @@ impl Recovery {
         let mut history = DataHistory::of(view.as_ref(), association, context.logs)?;
         drop(view);
         let loss = lost.as_ref().map(LostTree::period);
+        let searched_loss = loss.filter(|_| lost.is_none_or(|lost| !lost.is_past));
         let (mut sources, mut is_incomplete) = (Vec::new(), false);
         for resource in sources_of(&context.registrar.current(), association) {
             let Some(mut source) = Source::open(context, association, resource) else {
@@ -296,7 +297,7 @@ impl Recovery {
                 continue;
             };
             let request = requests.get(&source.id);
-            source.loss = loss.or(request.copied().flatten());
+            source.loss = searched_loss.or(request.copied().flatten());
             source.is_requested = request == Some(&None);
             sources.push(source);
         }
@@ -324,6 +325,12 @@ impl Recovery {
         } else {
             recovery.run().await?
         };
+        for source in sources
+            .iter()
+            .filter(|one| one.loss.is_some() || one.is_requested)
+        {
+            context.work.note_withheld(source.id, source.has_withheld.get());
+        }
         // Until now, the row of the lost tree has held them.
         let mut rows = Vec::new();
         if let Some(loss) = loss {
@@ -340,7 +347,7 @@ impl Recovery {
             let mut searched = sources.iter().filter(|source| !source.has_failed());
             if !searched.any(|source| source.id == resource.id) {
                 requests.remove(&resource.id);
-                let value = loss.and_then(|loss| serde_json::to_vec(&loss).ok());
+                let value = searched_loss.and_then(|loss| serde_json::to_vec(&loss).ok());
                 rows.extend(value.map(|value| (search_key(association, resource.id), Some(value))));
             }
         }

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use filegrid_common::registry::{Registry, Resource, ResourceKind};
+use filegrid_common::registry::{Account, AssociationState, Registry, Resource, ResourceKind, Rights};
 use filegrid_lifecycle::context::LifecycleContext;
 use filegrid_lifecycle::history::DataHistory;
 use filegrid_lifecycle::mirrors::MirroredFiles;
@@ -23,6 +23,9 @@ use object_store::path::Path as ObjectPath;
 use uuid::Uuid;
 
 use super::found_object::LostPeriod;
+
+/// Reason for which a restore of the past has disabled a resource. No such mirror is searched.
+pub(crate) const RETURNED_TO_THE_PAST: &str = "a restore has returned to an earlier moment";
 
 /// Searches that have to be made, by association and ID of the source.
 pub(super) type SearchRequests = BTreeMap<AssociationId, BTreeMap<Uuid, Option<LostPeriod>>>;
@@ -90,6 +93,7 @@ pub(super) fn sources_of(
     });
     registry
         .resources_of(association, ResourceKind::Mirror)
+        .filter(|mirror| mirror.enabled || mirror.disabled_reason != RETURNED_TO_THE_PAST)
         .chain(targets)
 }
 
@@ -107,6 +111,8 @@ pub(super) struct Source {
     archived_roots: Vec<TreePath>,
     /// True if the target also serves users beyond that root.
     is_shared: bool,
+    /// Accounts of the association if they may be from a backup.
+    restored_accounts: Option<Arc<AssociationState>>,
     /// Loss whose period has not been searched here yet.
     pub(super) loss: Option<LostPeriod>,
     /// True if a user wants the objects that are newer than the data of the node.
@@ -115,6 +121,8 @@ pub(super) struct Source {
     has_failed: Cell<bool>,
     /// True once the whole target has failed. The search goes on in the other sources.
     is_down: Cell<bool>,
+    /// True once [`Self::may_publish`] has refused an object.
+    pub(super) has_withheld: Cell<bool>,
     /// True once an object was read.
     has_read: Cell<bool>,
     /// Refusal of an object that no known file needs.
@@ -149,10 +157,15 @@ impl Source {
                 root,
                 archived_roots,
                 is_shared,
+                restored_accounts: registry
+                    .shared_state(association)
+                    .filter(|_| context.cluster.is_embedded())
+                    .cloned(),
                 loss: None,
                 is_requested: false,
                 has_failed: Cell::new(false),
                 is_down: Cell::new(false),
+                has_withheld: Cell::new(false),
                 has_read: Cell::new(false),
                 refusal: RefCell::default(),
             })
@@ -233,6 +246,23 @@ impl Source {
                 (None, Some(version)) => history.is_in_gap(version),
                 (None, None) => history.has_gap_between(from_ms, to_ms),
             }
+    }
+
+    /// Returns true if an object that is newer than the data of the node may become the file at a path.
+    ///
+    /// The lost changes may have closed its folder for an account. An ordinary mirror then lists the object as a
+    /// conflict, which it can do only with metadata. A bucket mirror would adopt the object anyway.
+    pub(super) fn may_publish(&self, path: &TreePath) -> bool {
+        let reaches = |account: &Arc<Account>| {
+            let view = account.view();
+            view.map_or(true, |view| view.rights_at(path.as_str()) != Rights::NONE)
+        };
+        let mut accounts = self.restored_accounts.iter().flat_map(|state| state.accounts());
+        let is_ordinary = self.mirror.is_some() && !self.is_bucket();
+        let is_withheld =
+            is_ordinary && !self.is_requested && self.target.has_metadata() && accounts.any(reaches);
+        self.has_withheld.update(|has| has || is_withheld);
+        !is_withheld
     }
 
     /// Returns the path for a file that cannot have its own, by a number that identifies it.

@@ -5,6 +5,8 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 
+use filegrid_auth::{RegistryCache, SecretBox};
+use filegrid_common::registry::Registry;
 use filegrid_lifecycle::object_info::{ObjectInfo, plain_etag};
 use filegrid_targets::{OpenTarget, TargetError, Targets};
 use filegrid_tree::{AssociationId, RemoteContent};
@@ -14,6 +16,7 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::RestoreOptions;
+use crate::backups::Failure;
 
 /// Longest wait for a reply. The restored node searches a silent target later.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(20);
@@ -21,7 +24,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(20);
 /// Listings of the targets of one association after the other.
 pub(super) struct Listings<'a> {
     options: &'a RestoreOptions<'a>,
-    targets: Arc<Targets>,
+    pub targets: Arc<Targets>,
     /// ID of the target with the rounds, and true if each association has a directory there.
     source: (Uuid, bool),
     association: AssociationId,
@@ -35,17 +38,28 @@ pub(super) struct Listings<'a> {
 }
 
 impl<'a> Listings<'a> {
-    pub(super) fn new(options: &'a RestoreOptions<'a>, targets: Arc<Targets>, source: (Uuid, bool)) -> Self {
-        Self {
+    /// Opens the targets of a registry, with a cache in an empty directory. `source` has the rounds.
+    pub(super) fn new(
+        options: &'a RestoreOptions<'a>,
+        (registry, secrets): (&Registry, &Arc<SecretBox>),
+        source: Uuid,
+        directory: &std::path::Path,
+    ) -> Result<Self, Failure> {
+        let cache = RegistryCache::open(directory, || Ok(registry.clone()))?;
+        let operators = registry.resource(AssociationId::NIL, source);
+        Ok(Self {
             options,
-            targets,
-            source,
+            targets: (options.open_targets)(&cache, secrets)?,
+            source: (
+                source,
+                operators.is_some_and(|target| target.reserved_for().is_none()),
+            ),
             association: AssociationId::NIL,
             listed: HashSet::new(),
             objects: HashSet::new(),
             hasher: RandomState::new(),
             failures: BTreeMap::new(),
-        }
+        })
     }
 
     pub(super) fn begin(&mut self, association: AssociationId) {
@@ -128,8 +142,7 @@ impl<'a> Listings<'a> {
     /// Reads the metadata of an object; `None` also after a failure.
     pub(super) async fn look(&mut self, object: &RemoteContent) -> Option<ObjectInfo> {
         let id = Uuid::from_bytes(object.target);
-        let (target, prefix) = self.open(id).ok().filter(|_| !self.failures.contains_key(&id))?;
-        let location = Path::parse(prefix + &object.key).ok()?;
+        let (target, location) = self.address_of(object).ok()?;
         let found = in_time(ObjectInfo::read(&target, &location)).await.flatten();
         found
             .map_err(|error| {
@@ -137,6 +150,17 @@ impl<'a> Listings<'a> {
                     .extend(error.is_target_wide().then_some((id, error)))
             })
             .ok()?
+    }
+
+    /// Returns the target of an object, and its key there.
+    pub(super) fn address_of(&self, object: &RemoteContent) -> Result<(Arc<OpenTarget>, Path), TargetError> {
+        let id = Uuid::from_bytes(object.target);
+        if let Some(error) = self.failures.get(&id) {
+            return Err(error.clone());
+        }
+        let (target, prefix) = self.open(id)?;
+        let location = Path::parse(prefix + &object.key).map_err(object_store::Error::from)?;
+        Ok((target, location))
     }
 
     /// Returns a target, and the beginning of the association's keys there.

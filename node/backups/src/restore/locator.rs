@@ -141,6 +141,16 @@ impl<'a, 'o> Locator<'a, 'o> {
             }
             expected = Some(own).filter(|_| is_certain && !(is_protected && is_checked));
         }
+        // The operator's copy is safer than the object of an ordinary mirror, which its tenant may remove.
+        let is_served = |path| {
+            let mut mirrors = self.mirrors.iter();
+            mirrors.any(|(mirror, _)| mirror.files.is_bucket && mirror.files.key_of(path).is_some())
+        };
+        if !path.is_some_and(is_served)
+            && let Some(object) = self.find_protected(row, &mut is_checked).await
+        {
+            return Ok(Location::Found(object));
+        }
         for ((mirror, is_listed), path) in self.mirrors.iter().filter_map(|mirror| Some((mirror, path?))) {
             is_checked &= *is_listed || mirror.files.key_of(path).is_none();
             match mirror
@@ -198,6 +208,22 @@ impl<'a, 'o> Locator<'a, 'o> {
     pub(super) async fn locate_replaced(&mut self, row: &FileRow) -> Option<RemoteContent> {
         let object = self.find_protected(row, &mut true).await?;
         self.versions.insert(row.version).then_some(object)
+    }
+
+    /// Returns the object that a mirror without a listing would have for a path.
+    pub(super) fn guess(&self, path: &str) -> Option<RemoteContent> {
+        let mut unlisted = self.mirrors.iter().filter(|(_, is_listed)| !is_listed);
+        unlisted.find_map(|(mirror, _)| {
+            Some(RemoteContent {
+                target: mirror.files.target.into_bytes(),
+                key: mirror.files.key_of(path)?.ok()?,
+                etag: None,
+            })
+        })
+    }
+
+    pub(super) fn listings(&self) -> &Listings<'o> {
+        self.listings
     }
 
     /// Returns true if the bin should have its contents in a bucket too.

@@ -109,9 +109,10 @@ pub(super) async fn find_node(target: &OpenTarget) -> Result<u64, String> {
     match (all.next(), all.next()) {
         (Some(node), None) => Ok(*node),
         (Some(_), Some(_)) => Err(several_nodes(nodes.into_iter().map(|node| (node, String::new())))),
-        (None, _) => Err(format!(
-            "the target has no backups below {DIRECTORY}; check the bucket and the prefix of the target"
-        )),
+        (None, _) => Err(
+            "the target has no backups that can be used; check the bucket and the prefix of the target"
+                .to_owned(),
+        ),
     }
 }
 

@@ -5,6 +5,8 @@
 //! | module | contents |
 //! |---|---|
 //! | `rounds` | the last intact state of the registry and of each association |
+//! | `past` | the registry of an earlier moment |
+//! | `export`, `export_files` | ordinary files instead of a server |
 //! | `server`, `tree` | one server from these states; the tree of an association |
 //! | `locator`, `listings` | the object of each file; the objects that exist |
 //! | `earlier_versions` | what remains of a file whose last change is lost |
@@ -14,11 +16,14 @@
 //! | `new_data` | the directory that becomes `DATA` |
 
 mod earlier_versions;
+mod export;
+mod export_files;
 mod listings;
 mod locator;
 mod member_backup;
 mod member_state;
 mod new_data;
+mod past;
 mod rounds;
 mod server;
 mod source;
@@ -28,19 +33,28 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use filegrid_auth::{RegistryCache, SecretBox};
+use filegrid_common::cluster_version::Level;
 use filegrid_common::target_url::TargetFields;
 use filegrid_targets::{OpenTarget, Targets};
 use filegrid_tree::AssociationId;
+use uuid::Uuid;
 
 use self::member_state::MemberState;
 use self::new_data::{NewData, check_empty};
 use self::rounds::{RoundReader, SavedRegistry};
 use crate::backups::Failure;
+use crate::backups::registry_rows::SIGN_OF_LIFE_INTERVAL;
+use crate::backups::round::Stream;
+
+pub use self::export::{ExportOptions, ExportedFiles, export};
 
 /// Name by which an operator chooses the rounds alone.
 const ROUNDS: &str = "state";
+/// Age of [`RestoredData::saved_until_ms`] from which on a backup has stopped.
+pub const STOPPED_AFTER: Duration = SIGN_OF_LIFE_INTERVAL.saturating_mul(2);
 
 /// Receives the present step of a restore, many times a second.
 pub type Progress<'a> = &'a dyn Fn(fmt::Arguments<'_>);
@@ -55,12 +69,14 @@ pub struct RestoreOptions<'a> {
     pub credentials: &'a TargetFields,
     /// File with the secrets key of the lost installation.
     pub secrets_key: &'a Path,
-    /// `DATA`, which must be empty or missing.
+    /// `DATA`, which must be empty or missing. An export keeps its temporary files there.
     pub data: &'a Path,
     /// ID of a lost node, if the target has backups of several installations.
     pub node: Option<u64>,
     /// Name of the backup, instead of the newest intact one.
     pub backup: Option<&'a str>,
+    /// Moment to return to in Unix milliseconds, instead of the newest state.
+    pub at_ms: Option<i64>,
     /// Opens the further targets with contents of files.
     pub open_targets: OpenTargets<'a>,
     /// Shows the progress.
@@ -80,6 +96,10 @@ pub struct RestoredData {
     pub associations: Option<Vec<RestoredAssociation>>,
     /// Sentences about targets that cannot be read, and about outdated rounds.
     pub warnings: Vec<String>,
+    /// Sentences that tell of no fault.
+    pub notes: Vec<String>,
+    /// Time up to which the installation has saved everything; `None` if its version does not tell that.
+    pub saved_until_ms: Option<i64>,
 }
 
 /// What has come back of an association.
@@ -109,6 +129,10 @@ pub struct RestoredAssociation {
     pub lost_bin_files: u64,
     /// Accounts, links and jobs that the restore has disabled, because the files are of another moment.
     pub disabled: Vec<String>,
+    /// Those that would undo a return to the past, or have changed since.
+    pub disabled_for_past: Vec<String>,
+    /// Flows that the first start disables.
+    pub flows: Vec<Uuid>,
 }
 
 /// Creates `DATA` from the newest intact backup. Blocks.
@@ -124,19 +148,17 @@ pub struct RestoredAssociation {
 pub async fn restore(options: &RestoreOptions<'_>) -> Result<RestoredData, String> {
     let data = std::path::absolute(options.data).map_err(|error| error.to_string())?;
     check_empty(&data)?;
-    if !options.secrets_key.is_file() {
-        return Err(format!(
-            "--secrets-key: cannot find {}; without this file of the lost node, nobody can read its backups",
-            options.secrets_key.display()
-        ));
-    }
-    let secrets = SecretBox::open(options.secrets_key)?;
+    let secrets = open_secrets(options)?;
     let (mut reader, mut saved, mut restored) = (RoundReader::new(options, &secrets), None, None);
     (options.progress)(format_args!("Listing the backups"));
     if options.backup.is_none_or(|name| name == ROUNDS) {
         let found = reader.find_registry().await;
         saved = found.map_err(|error| format!("cannot list the backups: {error}"))?;
     }
+    if let Some(at_ms) = options.at_ms {
+        return restore_past(reader, (saved, at_ms), &secrets, &data).await;
+    }
+    let saved_until_ms = saved.as_ref().and_then(|saved| reader.saved_until_ms(saved));
     let skipped: String = reader
         .skipped
         .iter()
@@ -166,10 +188,54 @@ pub async fn restore(options: &RestoreOptions<'_>) -> Result<RestoredData, Strin
             .map_err(after_skipped)?,
     };
     restored.skipped.splice(..0, reader.skipped);
+    restored.saved_until_ms = saved_until_ms;
     Ok(restored)
 }
 
-/// Fills a directory from the rounds, and from a backup of the member where that is ahead.
+fn open_secrets(options: &RestoreOptions<'_>) -> Result<Arc<SecretBox>, String> {
+    if !options.secrets_key.is_file() {
+        return Err(format!(
+            "--secrets-key: cannot find {}; without this file of the lost node, nobody can read its backups",
+            options.secrets_key.display()
+        ));
+    }
+    SecretBox::open(options.secrets_key)
+}
+
+/// Creates `DATA` from the rounds up to a moment.
+async fn restore_past(
+    mut reader: RoundReader<'_>,
+    (newest, at_ms): (Option<SavedRegistry>, i64),
+    secrets: &Arc<SecretBox>,
+    data: &Path,
+) -> Result<RestoredData, String> {
+    let newest = newest.ok_or_else(|| reader.describe_absence())?;
+    let is_intact = reader.skipped.is_empty();
+    let found = past::find(&mut reader, &newest, at_ms).await;
+    let (mut saved, fresh) = (
+        found.map_err(|error| format!("--at: {error}"))?,
+        NewData::create(data)?,
+    );
+    let filled = async {
+        let mut disabled = past::prepare(&mut reader, &mut saved, newest, is_intact).await?;
+        let (mut restored, manifest) =
+            server::build(&mut reader, saved, None, secrets, &fresh.directory).await?;
+        fresh.write_files(&manifest, reader.options.secrets_key)?;
+        for association in restored.associations.iter_mut().flatten() {
+            association.disabled_for_past = disabled.remove(&association.key).unwrap_or_default();
+        }
+        restored.skipped = std::mem::take(&mut reader.skipped);
+        Ok::<_, Failure>(restored)
+    };
+    match filled.await {
+        Ok(restored) => fresh.publish(data).map(|()| restored),
+        Err(error) => fresh
+            .remove()
+            .and(Err(format!("cannot restore the backup: {error}; try again"))),
+    }
+}
+
+/// Fills a directory from the rounds, and below cluster version 0.6 from a newer member backup.
 ///
 /// Returns `None` if no round is of use.
 async fn restore_rounds(
@@ -184,9 +250,11 @@ async fn restore_rounds(
         reader.skipped.len(),
         saved.as_ref().map(|saved| saved.header.taken_ms),
     );
-    let member = match options.backup {
-        Some(_) => None,
-        None => MemberState::open(reader, secrets, (node, rounds_ms), &scratch).await?,
+    let has_one_format = |saved: &SavedRegistry| saved.registry.cluster_version() >= Level::V0_6;
+    let member = if options.backup.is_some() || saved.as_ref().is_some_and(has_one_format) {
+        None
+    } else {
+        MemberState::open(reader, secrets, (node, rounds_ms), &scratch).await?
     };
     let (saved, warning) = match (saved, &member) {
         (None, Some(member)) => (
@@ -206,14 +274,12 @@ async fn restore_rounds(
     let accounts_ms = member
         .as_ref()
         .and_then(|member| member.update_registry(&mut saved).then_some(member.taken_ms));
+    let source = saved.header.target;
     let (mut restored, manifest) =
         server::build(reader, saved, member.as_ref(), secrets, &fresh.directory).await?;
     restored.taken_ms = accounts_ms.unwrap_or(restored.taken_ms);
-    // Intact accounts lack no association. Other rounds are those of another installation then.
-    if warning.is_some() || !reader.skipped.is_empty() {
-        let omitted = omitted_associations(reader, &restored);
-        restored.warnings.splice(..0, warning.into_iter().chain(omitted));
-    }
+    let omitted = omitted_associations(reader, &restored, source).await?;
+    restored.warnings.splice(..0, warning.into_iter().chain(omitted));
     drop(member);
     std::fs::remove_dir_all(&scratch)?;
     fresh.write_files(&manifest, options.secrets_key)?;
@@ -221,20 +287,29 @@ async fn restore_rounds(
 }
 
 /// Returns a sentence about each association that has rounds, but is newer than the restored accounts.
-fn omitted_associations(reader: &RoundReader<'_>, restored: &RestoredData) -> Vec<String> {
+async fn omitted_associations(
+    reader: &mut RoundReader<'_>,
+    restored: &RestoredData,
+    source: Uuid,
+) -> Result<Vec<String>, Failure> {
     let mut series = reader.series.clone();
     for association in restored.associations.iter().flatten() {
         series.remove(&association.key);
     }
     // A series has the time of its start. Deleted associations leave earlier ones.
     series.retain(|_, series| *series >= restored.taken_ms.unsigned_abs());
-    let describe = |key| {
-        format!(
-            "The association {key} is newer than the saved accounts, and does not return. Copy its objects at the \
-             target before you create it again"
-        )
-    };
-    series.into_keys().map(describe).collect()
+    let mut sentences = Vec::new();
+    for key in series.into_keys() {
+        // Another installation may use the same bucket, under another ID and usually with another key.
+        let header = reader.read_header(Stream::Association(key)).await?;
+        sentences.extend(header.filter(|header| header.target == source).map(|_| {
+            format!(
+                "The association {key} is newer than the saved accounts, and does not return. Copy its objects at \
+                 the target before you create it again"
+            )
+        }));
+    }
+    Ok(sentences)
 }
 
 fn several_nodes(nodes: impl Iterator<Item = (u64, String)>) -> String {

@@ -1,23 +1,21 @@
-//! Reads the rounds at a target, up to the last intact state of each stream.
+//! Reads the rounds at a target, up to the last intact state of each stream, or to that of a moment.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use filegrid_auth::SecretBox;
 use filegrid_common::calendar::rfc3339;
 use filegrid_common::registry::Registry;
 use filegrid_store::kv::{KvBatch, KvStore};
 use filegrid_store::saved_rows::{take_rows, with_prefix};
-use filegrid_targets::{OpenTarget, TargetError};
 use filegrid_tree::AssociationId;
 use futures::{StreamExt as _, stream};
-use object_store::ObjectStoreExt as _;
 
 use super::RestoreOptions;
 use super::earlier_versions::keep_replaced;
 use crate::backups::Failure;
 use crate::backups::registry_rows::decode_registry;
-use crate::backups::round::{Edit, Header, Round, RoundName, Stream};
-use crate::backups::series::list_rounds;
+use crate::backups::round::{DIRECTORY, Edit, Header, Round, RoundName, Stream};
+use crate::backups::series::{fetch_round, list_rounds};
 
 /// Rounds that are fetched at a time.
 const FETCHES_MAX_COUNT: usize = 16;
@@ -43,6 +41,12 @@ pub(super) struct RoundReader<'a> {
     pub skipped: Vec<String>,
     /// Newest series of each association that the search for a registry has seen.
     pub series: BTreeMap<AssociationId, u64>,
+    /// Oldest series of each stream that it has seen.
+    pub oldest: BTreeMap<Stream, u64>,
+    /// [`Header::saved_until_ms`] of each node's last registry.
+    saved_until: BTreeMap<u64, i64>,
+    /// Time of the last round that is read, in Unix milliseconds; `None` for the newest one.
+    pub until_ms: Option<i64>,
 }
 
 impl<'a> RoundReader<'a> {
@@ -52,35 +56,26 @@ impl<'a> RoundReader<'a> {
             secrets,
             skipped: Vec::new(),
             series: BTreeMap::new(),
+            oldest: BTreeMap::new(),
+            saved_until: BTreeMap::new(),
+            until_ms: None,
         }
     }
 
     /// Returns the newest registry; `None` if the target has no usable one.
     pub(super) async fn find_registry(&mut self) -> Result<Option<SavedRegistry>, Failure> {
-        let target = self.options.target;
-        let names = if target.has_metadata() {
-            list_rounds(target, None).await?
-        } else {
-            BTreeSet::new()
-        };
-        for name in &names {
+        for name in list_rounds(self.options.target, None).await? {
+            self.oldest.entry(name.stream).or_insert(name.series);
             if let Stream::Association(key) = name.stream {
                 self.series.insert(key, name.series);
             }
         }
-        let node_of = |name: RoundName| {
-            if let Stream::Registry(node) = name.stream {
-                Some(node)
-            } else {
-                None
-            }
-        };
-        let (mut found, mut skipped) = (Vec::new(), BTreeMap::new());
-        for node in names.into_iter().filter_map(node_of).collect::<BTreeSet<_>>() {
-            found.extend(self.read_registry(node).await?);
-            skipped.insert(node, std::mem::take(&mut self.skipped));
-        }
         let wanted = self.options.node;
+        let (found, mut skipped) = self.read_registries().await?;
+        let signs = found
+            .iter()
+            .filter_map(|one| Some((one.header.node, one.header.saved_until_ms?)));
+        self.saved_until = signs.collect();
         let chosen = choose(found, wanted)?;
         // The rounds of other installations and of former nodes say nothing about this backup.
         skipped.retain(|node, _| match &chosen {
@@ -91,29 +86,82 @@ impl<'a> RoundReader<'a> {
         Ok(chosen)
     }
 
-    async fn read_registry(&mut self, node: u64) -> Result<Option<SavedRegistry>, Failure> {
+    /// Tells a person why no registry was found.
+    pub(super) fn describe_absence(&self) -> String {
+        match self.skipped.first() {
+            Some(cause) => format!("cannot use {cause}"),
+            None => format!(
+                "the target has no rounds below {DIRECTORY}; check its bucket and prefix, or restore an older \
+                 kind of backup as a server, without --at and --export"
+            ),
+        }
+    }
+
+    /// Returns the registry that the installation of `newest` had at [`Self::until_ms`].
+    pub(super) async fn find_earlier_registry(
+        &mut self,
+        newest: &SavedRegistry,
+    ) -> Result<Option<SavedRegistry>, Failure> {
+        let (mut found, mut skipped) = self.read_registries().await?;
+        found.retain(|earlier| earlier.is_related(newest));
+        let chosen = choose_newest(found);
+        skipped.retain(|node, _| chosen.as_ref().unwrap_or(newest).has_node(*node));
+        self.skipped = skipped.into_values().flatten().collect();
+        Ok(chosen)
+    }
+
+    /// Returns the registry of each node, and the rounds of each that cannot be used.
+    async fn read_registries(&mut self) -> Result<(Vec<SavedRegistry>, BTreeMap<u64, Vec<String>>), Failure> {
+        let (mut found, mut skipped) = (Vec::new(), BTreeMap::new());
+        self.skipped.clear();
+        for stream in self.oldest.keys().copied().collect::<Vec<_>>() {
+            let Stream::Registry(node) = stream else { continue };
+            if let Some((header, rows)) = self.read_prefix(stream, &[]).await? {
+                let (registry, files) = decode_registry(rows)?;
+                found.push(SavedRegistry {
+                    header,
+                    stream,
+                    registry,
+                    files,
+                });
+            }
+            skipped.insert(node, std::mem::take(&mut self.skipped));
+        }
+        Ok((found, skipped))
+    }
+
+    /// Returns the time up to which all nodes have saved their associations, if any has told that.
+    pub(super) fn saved_until_ms(&self, newest: &SavedRegistry) -> Option<i64> {
+        let associations = newest.registry.associations().map(|state| state.association());
+        let homes = associations.filter_map(|one| Some(one.home.filter(|_| !one.retired)?.node));
+        let nodes = homes.chain([newest.header.node]);
+        nodes
+            .filter_map(|node| self.saved_until.get(&node).copied())
+            .min()
+    }
+
+    /// Returns the header of the last intact state of a stream, and those of its rows that have a prefix.
+    pub(super) async fn read_prefix(
+        &mut self,
+        stream: Stream,
+        wanted: &[u8],
+    ) -> Result<Option<(Header, BTreeMap<Vec<u8>, Vec<u8>>)>, Failure> {
         let mut rows = BTreeMap::new();
         let mut apply = |edits: Vec<Edit>, _| {
             for edit in edits {
                 match edit {
-                    Edit::Put(key, value) => drop(rows.insert(key, value)),
+                    Edit::Put(key, value) if key.starts_with(wanted) => drop(rows.insert(key, value)),
+                    Edit::Put(..) => {}
                     Edit::Delete(key) => drop(rows.remove(&key)),
                     Edit::Clear(prefix) => rows.retain(|key, _| !key.starts_with(&prefix)),
                 }
             }
             Ok(())
         };
-        let stream = Stream::Registry(node);
-        let Some(header) = self.replay(stream, &mut apply).await? else {
-            return Ok(None);
-        };
-        let (registry, files) = decode_registry(rows)?;
-        Ok(Some(SavedRegistry {
-            header,
-            stream,
-            registry,
-            files,
-        }))
+        Ok(self
+            .replay(stream, &mut apply)
+            .await?
+            .map(|header| (header, rows)))
     }
 
     /// Returns the header of the last intact round of a stream, and names no damaged one.
@@ -134,7 +182,7 @@ impl<'a> RoundReader<'a> {
             .await
     }
 
-    /// Passes on the newest series whose full round is intact, up to its first round that is not.
+    /// Passes on the newest series whose full round is usable, up to a damaged or too late round.
     ///
     /// `apply` also learns if the edits are those of the full round.
     async fn replay(
@@ -149,9 +197,16 @@ impl<'a> RoundReader<'a> {
         while header.is_none()
             && let Some((_, last)) = lasts.pop_last()
         {
+            // A series has the time of its start, unless that was before the name of its predecessor.
+            let is_dated = lasts
+                .last_key_value()
+                .is_some_and(|(before, _)| before + 1 < last.series);
+            if is_dated && self.is_too_late(last.series.cast_signed()) {
+                continue;
+            }
             let series = stream::iter(0..=last.number).map(|number| RoundName { number, ..last });
             let mut rounds = series
-                .map(async |name| (name, fetch(target, name).await))
+                .map(async |name| (name, fetch_round(target, name).await))
                 .buffered(FETCHES_MAX_COUNT);
             while let Some((name, sealed)) = rounds.next().await {
                 let sealed = sealed.map_err(|error| format!("cannot read {name}: {error}"))?;
@@ -163,6 +218,9 @@ impl<'a> RoundReader<'a> {
                         break;
                     }
                 };
+                if self.is_too_late(round.header.taken_ms) {
+                    break;
+                }
                 while let Some(edits) = round.next_edits()? {
                     (self.options.progress)(format_args!(
                         "Reading round {} of {} of {stream}",
@@ -175,6 +233,10 @@ impl<'a> RoundReader<'a> {
             }
         }
         Ok(header)
+    }
+
+    fn is_too_late(&self, time_ms: i64) -> bool {
+        self.until_ms.is_some_and(|until_ms| time_ms > until_ms)
     }
 }
 
@@ -203,13 +265,6 @@ pub(super) fn apply_edits(rows: &dyn KvStore, edits: Vec<Edit>, is_full: bool) -
     Ok(rows.write(batch)?)
 }
 
-async fn fetch(target: &OpenTarget, name: RoundName) -> Result<Option<bytes::Bytes>, TargetError> {
-    match target.store.get(&name.location()).await {
-        Err(object_store::Error::NotFound { .. }) => Ok(None),
-        found => Ok(Some(found?.bytes().await?)),
-    }
-}
-
 impl SavedRegistry {
     /// Returns its node, with what tells a person the installation.
     fn describe(&self) -> (u64, String) {
@@ -224,7 +279,7 @@ impl SavedRegistry {
         )
     }
 
-    fn has_node(&self, node: u64) -> bool {
+    pub(super) fn has_node(&self, node: u64) -> bool {
         node == self.header.node || self.registry.is_taken_over(node) || self.registry.group(node).is_some()
     }
 
@@ -239,21 +294,21 @@ impl SavedRegistry {
 /// Chooses the newest registry of the only installation, or of that with a node.
 fn choose(mut found: Vec<SavedRegistry>, node: Option<u64>) -> Result<Option<SavedRegistry>, String> {
     found.retain(|saved| node.is_none_or(|node| saved.has_node(node)));
-    found.sort_by_key(|saved| saved.header.taken_ms);
-    let Some(newest) = found.pop() else {
-        return Ok(None);
-    };
-    if node.is_none() && !found.iter().all(|other| other.is_related(&newest)) {
-        return Err(super::several_nodes(
-            found.iter().chain([&newest]).map(SavedRegistry::describe),
-        ));
+    let newest = found.iter().max_by_key(|saved| saved.header.taken_ms);
+    if node.is_none() && newest.is_some_and(|newest| !found.iter().all(|other| other.is_related(newest))) {
+        found.sort_by_key(|saved| saved.header.taken_ms);
+        return Err(super::several_nodes(found.iter().map(SavedRegistry::describe)));
     }
+    Ok(choose_newest(found))
+}
+
+fn choose_newest(mut found: Vec<SavedRegistry>) -> Option<SavedRegistry> {
+    found.sort_by_key(|saved| saved.header.taken_ms);
+    let newest = found.pop()?;
     // Clocks differ, and revisions begin again when the members are restored.
     found.retain(|other| {
         newest.has_node(other.header.node) && newest.header.taken_ms - other.header.taken_ms < SAME_TIME_MS
     });
-    Ok(found
-        .into_iter()
-        .chain([newest])
-        .max_by_key(|saved| saved.registry.revision()))
+    let all = found.into_iter().chain([newest]);
+    all.max_by_key(|saved| saved.registry.revision())
 }

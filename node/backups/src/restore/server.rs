@@ -4,17 +4,17 @@ use std::collections::HashSet;
 use std::path::Path;
 use std::sync::Arc;
 
-use filegrid_auth::{RegistryCache, SecretBox};
+use filegrid_auth::SecretBox;
 use filegrid_base::clock;
 use filegrid_common::calendar::rfc3339;
-use filegrid_common::registry::{Association, Home, Registry, Row, RowChange};
+use filegrid_common::registry::{Association, Home, Registry, ResourceKind, Row, RowChange};
 use filegrid_lifecycle::history::DataHistory;
 use filegrid_meta::backup::{SingleServer, create_member};
 use filegrid_meta::cluster_state::Producer;
 use filegrid_store::Consumer;
 use filegrid_store::kv::{FjallStore, KvStore as _};
 use filegrid_store::saved_rows::state_ranges;
-use filegrid_tree::{AssociationId, View, keys};
+use filegrid_tree::{AssociationId, keys};
 
 use super::listings::Listings;
 use super::locator::Locator;
@@ -24,7 +24,7 @@ use super::source::follow_source;
 use super::tree::{NewRows, TreeBuilder};
 use super::{RestoredAssociation, RestoredData};
 use crate::backups::Failure;
-use crate::backups::access_rows::unfit_rows;
+use crate::backups::access_rows::{disable, unfit_rows};
 use crate::backups::cluster_backup::Manifest;
 use crate::backups::round::{Header, Stream};
 use crate::recovery::{LostTree, row_of, unsearched_since};
@@ -68,22 +68,10 @@ pub(super) async fn build(
         for_one_server(&registry, node),
     );
     std::fs::create_dir(&scratch)?;
-    let cache = RegistryCache::open(&scratch, || Ok(registry.clone()))?;
-    let targets = (options.open_targets)(&cache, secrets)?;
-    let source = registry.resource(AssociationId::NIL, header.target);
-    let source = (
-        header.target,
-        source.is_some_and(|target| target.reserved_for().is_none()),
-    );
-    let warnings = Vec::from_iter(
-        follow_source(
-            options,
-            (&targets, secrets),
-            &mut registry,
-            (header.target, stream),
-        )
-        .await?,
-    );
+    let listings = Listings::new(options, (&registry, secrets), header.target, &scratch)?;
+    let (mut restored, source) = (RestoredData::default(), header.target);
+    let targets = (listings.targets.as_ref(), secrets.as_ref());
+    follow_source(options, targets, &mut registry, (source, stream), &mut restored).await?;
     let mut builder = ServerBuilder {
         reader,
         member,
@@ -91,9 +79,9 @@ pub(super) async fn build(
         header,
         saved: FjallStore::open(&scratch.join("tree"))?,
         rows: NewRows::create(data)?,
-        listings: Listings::new(options, targets, source),
+        listings,
         now_us: clock::now_us(),
-        warnings,
+        warnings: std::mem::take(&mut restored.warnings),
     };
     let mut associations = Vec::new();
     for association in registry
@@ -103,7 +91,7 @@ pub(super) async fn build(
     {
         associations.push(builder.restore_association(association).await?);
         // The bin would lose its files for good.
-        if let Some(error) = builder.listings.failures.get(&source.0) {
+        if let Some(error) = builder.listings.failures.get(&source) {
             return Err(error.clone().into());
         }
     }
@@ -128,7 +116,8 @@ pub(super) async fn build(
             .map(|(id, error)| format!("Cannot read the target {id}: {error}")),
     );
     for report in associations.iter_mut().filter(|report| report.taken_ms.is_some()) {
-        report.disabled = disable_unfit(&mut registry, saved.snapshot().as_ref(), report.key)?;
+        let unfit = unfit_rows(saved.snapshot().as_ref(), &registry, report.key)?;
+        report.disabled = disable(&mut registry, report.key, unfit, UNFIT);
     }
     drop(saved);
     std::fs::remove_dir_all(&scratch)?;
@@ -138,9 +127,9 @@ pub(super) async fn build(
     let restored = RestoredData {
         node,
         taken_ms: header.taken_ms,
-        skipped: Vec::new(),
         associations: Some(associations),
         warnings,
+        ..restored
     };
     Ok((
         restored,
@@ -152,38 +141,6 @@ pub(super) async fn build(
             ..Manifest::default()
         },
     ))
-}
-
-/// Disables the accounts, links and jobs that may not fit the restored files, and returns their names.
-fn disable_unfit(
-    registry: &mut Registry,
-    saved: &dyn View,
-    association: AssociationId,
-) -> Result<Vec<String>, Failure> {
-    let mut names = Vec::new();
-    for mut row in unfit_rows(saved, registry, association)? {
-        let (name, enabled) = match &mut row {
-            Row::User(user) => (format!("API user {}", user.access_key), &mut user.enabled),
-            Row::Account(account) => (format!("account {:?}", account.username), &mut account.enabled),
-            Row::Webhook(webhook) if webhook.enabled => {
-                UNFIT.clone_into(&mut webhook.disabled_reason);
-                (format!("webhook {}", webhook.id), &mut webhook.enabled)
-            }
-            Row::Resource(resource) if resource.enabled => {
-                UNFIT.clone_into(&mut resource.disabled_reason);
-                (
-                    format!("{} {}", resource.kind.name(), resource.id),
-                    &mut resource.enabled,
-                )
-            }
-            _ => continue,
-        };
-        if std::mem::take(enabled) {
-            names.push(name);
-            registry.put(RowChange::Put(row));
-        }
-    }
-    Ok(names)
 }
 
 fn write_tree_and_member(
@@ -254,8 +211,10 @@ impl ServerBuilder<'_, '_> {
         association: &Association,
     ) -> Result<RestoredAssociation, Failure> {
         let key = association.key;
+        let flows = self.registry.resources_of(key, ResourceKind::Flow);
         let mut report = RestoredAssociation {
             key,
+            flows: flows.filter(|flow| flow.enabled).map(|flow| flow.id).collect(),
             name: association.name.clone(),
             ..RestoredAssociation::default()
         };
@@ -343,7 +302,8 @@ impl ServerBuilder<'_, '_> {
         event: u64,
         known_until_ms: i64,
     ) -> Result<LostTree, Failure> {
-        let lost = LostTree::new(event, known_until_ms);
+        let mut lost = LostTree::new(event, known_until_ms);
+        lost.is_past = self.reader.until_ms.is_some();
         history.note_loss(known_until_ms.unsigned_abs() * 1000, self.now_us);
         self.rows.batch()?.entries.extend([
             row_of(association, Some(&lost)),

@@ -2,36 +2,46 @@
 
 use filegrid_auth::{SecretBox, resource_context};
 use filegrid_common::registry::{Registry, Resource, Row, RowChange};
-use filegrid_targets::{TargetSettings, Targets};
-use filegrid_tree::AssociationId;
+use filegrid_targets::{ObjectPlace, TargetError, TargetSettings, Targets};
+use futures::TryStreamExt as _;
 use uuid::Uuid;
 
-use super::RestoreOptions;
 use super::listings::in_time;
+use super::{RestoreOptions, RestoredData};
 use crate::backups::Failure;
 use crate::backups::round::Stream;
-use crate::backups::series::list_rounds;
 
-/// Gives the target with the rounds the address of the restore, unless its own leads to them.
+/// Gives the target with the rounds the address of the restore, unless its own is the same and works.
 ///
-/// Returns a sentence about that. The target of an association stays as it is, because it must not get the operator's
-/// credentials.
+/// Reports that. The target of an association stays as it is, because it must not get the operator's credentials.
 pub(super) async fn follow_source(
     options: &RestoreOptions<'_>,
     (targets, secrets): (&Targets, &SecretBox),
     registry: &mut Registry,
     (id, stream): (Uuid, Stream),
-) -> Result<Option<String>, Failure> {
-    let Err(error) = check_source(targets, registry, id, stream).await else {
-        return Ok(None);
+    report: &mut RestoredData,
+) -> Result<(), Failure> {
+    let Some(saved) = registry.resources().find(|target| target.id == id).cloned() else {
+        report.warnings.push(format!(
+            "The saved settings lack the target {id} with this backup"
+        ));
+        return Ok(());
     };
-    let cause =
-        format!("The server cannot read this bucket with the saved settings of its target {id}: {error}");
-    let Some(saved) = registry.resource(AssociationId::NIL, id) else {
-        return Ok(Some(format!(
+    let place = ObjectPlace::new(&options.target.settings);
+    let is_copy = place != ObjectPlace::new(&serde_json::from_str(&saved.settings)?);
+    let cause = if is_copy {
+        format!("The saved settings of the target {id} have another address")
+    } else if let Err(error) = check_credentials(targets, &saved, stream).await {
+        format!("The server cannot read this bucket with the saved settings of its target {id}: {error}")
+    } else {
+        return Ok(());
+    };
+    if !saved.association.is_nil() {
+        report.warnings.push(format!(
             "{cause}. After the start, change the address and the credentials of that target"
-        )));
-    };
+        ));
+        return Ok(());
+    }
     let settings = TargetSettings {
         kind: options.target.settings.kind.clone(),
         prefix: options.target.settings.prefix.clone(),
@@ -45,26 +55,24 @@ pub(super) async fn follow_source(
     let target = Resource {
         settings: serde_json::to_string(&settings)?,
         sealed,
-        ..Resource::clone(saved)
+        ..Resource::clone(&saved)
     };
     registry.put(RowChange::Put(Row::Resource(target.into())));
-    Ok(Some(format!(
+    // Credentials that fail may have stopped the backups too.
+    let lines = if is_copy {
+        &mut report.notes
+    } else {
+        &mut report.warnings
+    };
+    lines.push(format!(
         "{cause}. A restore gives the target the address, options and credentials of this command"
-    )))
+    ));
+    Ok(())
 }
 
-/// Checks that the address and the credentials in the registry still lead to the rounds.
-async fn check_source(
-    targets: &Targets,
-    registry: &Registry,
-    id: Uuid,
-    stream: Stream,
-) -> Result<(), Failure> {
-    let target = registry
-        .resources()
-        .find(|target| target.id == id)
-        .ok_or("it does not exist")?;
+/// Checks that the saved credentials still work. Those of the command may be unable to write.
+async fn check_credentials(targets: &Targets, target: &Resource, stream: Stream) -> Result<(), Failure> {
     let target = targets.open_to_read(target.association, target.id)?;
-    let rounds = in_time(list_rounds(&target, Some(stream))).await??;
-    Ok(rounds.first().map(drop).ok_or("they lead to another place")?)
+    let first = in_time(target.store.list(Some(&stream.directory())).try_next()).await?;
+    Ok(first.map(drop).map_err(TargetError::from)?)
 }

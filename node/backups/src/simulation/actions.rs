@@ -199,6 +199,7 @@ impl Run {
         let restore = Command::Restore {
             id: deleted.entry.id,
             to: Some(TreePath::from_walk(&path)),
+            replace: false,
         };
         let is_restored = self
             .try_change(node, &format!("restore {old} from the bin to {path}"), restore)

@@ -1,6 +1,7 @@
 //! Leaps of the wall clock, during which no rule may delete a young file.
 
 use std::cell::Cell;
+use std::rc::Rc;
 
 use bytes::Bytes;
 use filegrid_base::clock;
@@ -25,6 +26,13 @@ pub(super) fn true_ms() -> i64 {
     clock::now_ms() - OFFSET_MS.get()
 }
 
+/// Sets the difference between the clock of a node and the true time.
+pub(super) fn leap(clock: &Rc<SimulatedClock>, offset_ms: i64) {
+    clock.set_offset(offset_ms);
+    OFFSET_MS.set(offset_ms);
+    SimulatedClock::select(Some(clock));
+}
+
 impl Run {
     /// Gives the node a clock that is right.
     pub(super) fn start_clock(&mut self) {
@@ -45,11 +53,7 @@ impl Run {
         };
         for days in [0, self.choose(&[-400, 400]), 0] {
             self.trace.add(format_args!("the clock differs by {days} days"));
-            self.clock
-                .iter()
-                .for_each(|clock| clock.set_offset(days * DAY_MS));
-            OFFSET_MS.set(days * DAY_MS);
-            SimulatedClock::select(self.clock.as_ref());
+            self.clock.iter().for_each(|clock| leap(clock, days * DAY_MS));
             let number = self.next_number();
             let (path, bytes) = (
                 format!("{DIRECTORY}/{number}"),

@@ -16,7 +16,7 @@ use filegrid_targets::OpenTarget;
 use tempfile::TempDir;
 
 use super::node::open_targets;
-use crate::restore::{RestoreOptions, restore};
+use crate::restore::{RestoreOptions, RestoredData, restore};
 
 /// Filesystem in memory, where the syncs of small files cost nothing.
 const MEMORY_DIRECTORY: &str = "/dev/shm";
@@ -97,17 +97,8 @@ impl Data {
             .directory
             .path()
             .join(format!("restored-{:x}", random.next_u64()));
-        let options = RestoreOptions {
-            target: &Arc::new(target),
-            credentials: &Default::default(),
-            secrets_key: &self.secrets_key(),
-            data: &restored,
-            node: None,
-            backup,
-            open_targets: &|registry, secrets| Ok(open_targets(registry, secrets, true)),
-            progress: &|_| {},
-        };
-        if restore(&options).await.unwrap().associations.is_some() {
+        let report = self.restore_into(&restored, target, backup, None).await;
+        if report.unwrap().associations.is_some() {
             let (tree, mut batch) = (
                 FjallStore::open(&restored.join("tree")).unwrap(),
                 KvBatch::default(),
@@ -122,6 +113,28 @@ impl Data {
         }
         self.member = open_member(&restored.join("meta/rows"));
         self.write_files(&read_files(&restored));
+    }
+
+    /// Runs `filegrid restore` for a new directory, and changes nothing of this `DATA`.
+    pub(super) async fn restore_into(
+        &self,
+        data: &Path,
+        target: OpenTarget,
+        backup: Option<&str>,
+        at_ms: Option<i64>,
+    ) -> Result<RestoredData, String> {
+        let options = RestoreOptions {
+            target: &Arc::new(target),
+            credentials: &Default::default(),
+            secrets_key: &self.secrets_key(),
+            data,
+            node: None,
+            backup,
+            at_ms,
+            open_targets: &|registry, secrets| Ok(open_targets(registry, secrets, true)),
+            progress: &|_| {},
+        };
+        restore(&options).await
     }
 
     pub(super) fn copy(&self) -> DataCopy {

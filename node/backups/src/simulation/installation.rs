@@ -1,5 +1,6 @@
 //! A single server with one fenced target, through several lives.
 
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,6 +19,7 @@ use tokio::time::{advance, sleep};
 use uuid::Uuid;
 
 use super::buckets::{Buckets, ClaimReads, LATENCY_MAX_MS};
+use super::clock_leaps::leap;
 use super::data::Data;
 use super::fixture::resource;
 use super::memory_target::MemoryTarget;
@@ -40,6 +42,8 @@ pub(super) struct Installation {
     pub(super) data: Data,
     /// Time of the next start.
     pub(super) start_ms: i64,
+    /// Clock of the present life.
+    pub(super) clock: Option<Rc<SimulatedClock>>,
     uploads: u32,
 }
 
@@ -58,6 +62,7 @@ impl Installation {
             buckets,
             data: Data::new(seed, true),
             start_ms: BEGIN_MS,
+            clock: None,
             uploads: 0,
         }
     }
@@ -66,7 +71,7 @@ impl Installation {
     pub(super) fn live(&mut self, life: impl AsyncFnOnce(&mut Self, &Node)) {
         SimulatedClock::select(None);
         self.start_ms = run_simulated(self.start_ms, async {
-            SimulatedClock::select(Some(&SimulatedClock::new(true)));
+            leap(self.clock.insert(SimulatedClock::new(true)), 0);
             self.trace.add("start");
             let node = Node::start(&mut self.data, self.random.next_u64() | 1).await;
             life(self, &node).await;

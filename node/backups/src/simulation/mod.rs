@@ -15,6 +15,7 @@
 //! | `bucket_mirror`, `guarded_target` | a bucket mirror with an outside writer; its conditional and late requests |
 //! | `mailbox` | a bucket mirror through which partners and programs exchange files |
 //! | `fence`, `protection`, `installation` | claims of a bucket; backups to a protecting target; the node of both |
+//! | `past` | restores of earlier moments from that target |
 //! | `fixture`, `expectations`, `retention`, `target_change` | a node without faults; tests of single jobs with it |
 
 mod actions;
@@ -35,6 +36,7 @@ mod node;
 mod odd_partner;
 mod oracle;
 mod partners;
+mod past;
 mod places;
 mod protection;
 mod retention;

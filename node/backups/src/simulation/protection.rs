@@ -25,11 +25,11 @@ use super::settings::open_target;
 use super::trace::Trace;
 use super::traced;
 
-const FILES: [&str; 5] = ["/x", "/y", "/d/x", "/d/y", "/e/x"];
+pub(super) const FILES: [&str; 5] = ["/x", "/y", "/d/x", "/d/y", "/e/x"];
 const DIRECTORIES: [&str; 3] = ["/d", "/e", "/f"];
 
 /// Returns the CRC32 of each file in the tree and in the bin.
-fn all_files(node: &Node) -> BTreeMap<String, u32> {
+pub(super) fn all_files(node: &Node) -> BTreeMap<String, u32> {
     let view = node.lifecycle.context.client.view();
     let rows = tree_files(view.as_ref())
         .into_iter()
@@ -42,11 +42,11 @@ fn needed_contents(node: &Node) -> BTreeSet<u32> {
 }
 
 impl Installation {
-    fn choose<T: Copy>(&mut self, all: &[T]) -> T {
+    pub(super) fn choose<T: Copy>(&mut self, all: &[T]) -> T {
         all[usize::try_from(self.random.below(all.len() as u64)).unwrap()]
     }
 
-    fn saved_contents(&self) -> BTreeSet<u32> {
+    pub(super) fn saved_contents(&self) -> BTreeSet<u32> {
         let (state, directory) = (
             self.buckets.state(),
             format!("{HOST}/{ASSOCIATION}/.filegrid/contents"),
@@ -65,7 +65,7 @@ impl Installation {
         }
     }
 
-    async fn act(&mut self, node: &Node) {
+    pub(super) async fn act(&mut self, node: &Node) {
         let paths: &[&str] = if self.random.one_in(3) {
             &DIRECTORIES
         } else {
@@ -89,6 +89,7 @@ impl Installation {
                 Some(listed) => Command::Restore {
                     id: listed.entry.id.clone(),
                     to: None,
+                    replace: false,
                 },
                 None => return,
             },
@@ -121,7 +122,7 @@ impl Installation {
         }
     }
 
-    async fn pass_day(&self) {
+    pub(super) async fn pass_day(&self) {
         for seconds in [3 * 3600 - 22, 11, 11].repeat(8) {
             self.skip(seconds).await;
         }

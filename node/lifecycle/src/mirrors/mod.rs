@@ -69,7 +69,7 @@ pub use self::rows::{ConflictKind, KnownObject, is_object_row, known_object, out
 pub use self::saved::{SavedMirror, SavedObject};
 pub(crate) use self::settings::find_overlap_at;
 pub use self::settings::{
-    MirrorMode, MirrorSettings, MirroredFiles, bucket_directories, find_overlap, mirrors_in_buckets,
+    MirrorMode, MirrorSettings, MirroredFiles, bucket_directories, find_overlap, running_bucket_mirrors,
 };
 pub use self::status::{ConflictingObject, HeldDeletes, MirrorRequest, MirrorStatus, MissingObject};
 

@@ -255,10 +255,8 @@ pub fn bucket_directories(
         })
 }
 
-/// Returns the running mirrors of an association whose files a restore finds in a bucket.
-///
-/// The receiver of a copy may remove its objects.
-pub fn mirrors_in_buckets(
+/// Returns the running bucket mirrors of an association, whose files a restore finds in their buckets.
+pub fn running_bucket_mirrors(
     registry: &Registry,
     association: AssociationId,
 ) -> impl Iterator<Item = &Resource> {
@@ -267,7 +265,7 @@ pub fn mirrors_in_buckets(
             .usable_resource(association, settings.target)
             .filter(|target| target.enabled)?;
         let target: TargetSettings = serde_json::from_str(&target.settings).ok()?;
-        Some(settings.mode != MirrorMode::Copy && target.check_bucket_mode().is_ok())
+        Some(settings.mode == MirrorMode::Bucket && target.check_bucket_mode().is_ok())
     };
     let mirrors = registry
         .resources_of(association, ResourceKind::Mirror)

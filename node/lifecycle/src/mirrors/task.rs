@@ -264,7 +264,10 @@ fn follow_search(mirror: &mut Mirror, mode: &mut ModeState) -> Result<bool, Erro
         return Ok(true);
     }
     // A search before this start knows nothing of the time for which `DATA` may have been a backup.
-    mirror.progress.searched_until = if mirror.context.work.has_searched(association) {
+    mirror.progress.searched_until = if mirror.context.work.has_withheld(id) {
+        // The objects of the lost period must still count as newer.
+        mirror.progress.searched_until
+    } else if mirror.context.work.has_searched(association) {
         clock::now_us()
     } else {
         mirror.history.last_gap_start()

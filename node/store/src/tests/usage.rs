@@ -325,7 +325,11 @@ fn random_command(random: &mut Random, life: &Life) -> Command {
             ids: vec![id],
             are_oldest: true,
         },
-        _ => Command::Restore { id, to: None },
+        _ => Command::Restore {
+            id,
+            to: None,
+            replace: false,
+        },
     }
 }
 

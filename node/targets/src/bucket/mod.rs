@@ -49,6 +49,7 @@ pub(crate) struct BucketStore {
     pub(crate) prefix: Path,
     key_rules: KeyRules,
     pub(crate) storage_class: Option<String>,
+    is_cold: bool,
 }
 
 impl BucketStore {
@@ -183,6 +184,17 @@ impl BucketStore {
         Ok(stored)
     }
 
+    /// Works like [`Self::stored_attributes`] for a new object.
+    ///
+    /// The rounds of a backup get no cold class: they live for minutes, and a restore reads thousands of them.
+    fn attributes_at(&self, location: &Path, attributes: &Attributes) -> Result<Attributes> {
+        let mut stored = self.stored_attributes(attributes)?;
+        if self.is_cold && location.as_ref().starts_with(".filegrid/state/") {
+            stored.remove(&Attribute::StorageClass);
+        }
+        Ok(stored)
+    }
+
     /// Reverses [`Self::stored_attributes`].
     fn shown_attributes(&self, attributes: Attributes) -> Attributes {
         if self.azure().is_none() {
@@ -247,7 +259,7 @@ impl ObjectStore for BucketStore {
         payload: PutPayload,
         mut options: PutOptions,
     ) -> Result<PutResult> {
-        options.attributes = self.stored_attributes(&options.attributes)?;
+        options.attributes = self.attributes_at(location, &options.attributes)?;
         let path = self.changed_path(location)?;
         let Some(azure) = self.azure() else {
             return self.objects.put_opts(&path, payload, options).await;
@@ -384,7 +396,7 @@ impl MultipartStore for BucketStore {
         path: &Path,
         mut options: PutMultipartOptions,
     ) -> Result<MultipartId> {
-        options.attributes = self.stored_attributes(&options.attributes)?;
+        options.attributes = self.attributes_at(path, &options.attributes)?;
         let path = self.changed_path(path)?;
         if self.azure().is_none() {
             return self.parts.create_multipart_opts(&path, options).await;

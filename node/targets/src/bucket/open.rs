@@ -55,6 +55,7 @@ fn bucket<S: ObjectStore + MultipartStore>(
         prefix: prefix.clone(),
         key_rules: KeyRules::of(&settings.kind),
         storage_class: settings.storage_class.clone(),
+        is_cold: settings.has_cold_class(),
     })
 }
 

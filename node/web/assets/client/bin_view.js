@@ -1,6 +1,7 @@
 // View of deleted files and directories, which can be restored.
 
-import { refreshSession, session } from "/web/api.js";
+import { can, refreshSession, session } from "/web/api.js";
+import { undoAccident } from "/web/bin_undo.js";
 import { choose } from "/web/dialogs.js";
 import { button, element, iconButton, isTyping } from "/web/dom.js";
 import { EntryGrid } from "./entry_grid.js";
@@ -208,9 +209,11 @@ export class BinView {
       return;
     }
     const empty = canPurge() && this.listing.rows.length > 0 && button("bin", t("emptyBin"), () => this.#purge());
+    const mayUndo = can("history.read") && can("file.create") && this.listing.rows.length > 0;
+    const undo = mayUndo && button("restore", t("undoAccident"), () => this.#undo());
     const days = session.me?.binDays;
     const note = element("span", { class: "soft" }, days ? t("binText", { count: days }) : t("binIsOff"));
-    this.toolbar.replaceChildren(...[empty, note].filter(Boolean));
+    this.toolbar.replaceChildren(...[empty, undo, note].filter(Boolean));
   }
 
   #showState() {
@@ -253,6 +256,13 @@ export class BinView {
     } catch (error) {
       showToast(`${t("cannotRestore")} ${reasonOf(error)}`, { isError: true });
     }
+    await this.open();
+  }
+
+  async #undo() {
+    await undoAccident("/bin").catch((error) => {
+      showToast(`${t("cannotRestore")} ${reasonOf(error)}`, { isError: true });
+    });
     await this.open();
   }
 

@@ -11,6 +11,10 @@ addTexts({
   setUpCompany: ["Company", "Unternehmen"],
   setUpName: ["Your account name", "Ihr Kontoname"],
   setUpPassword: ["Password, at least 8 characters", "Passwort, mindestens 8 Zeichen"],
+  setUpKeepReplaced: [
+    "Keep replaced files in the bin, so that an overwrite can be undone",
+    "Ersetzte Dateien im Papierkorb aufbewahren, damit sich Überschreiben rückgängig machen lässt",
+  ],
   setUpAction: ["Create and log in", "Anlegen und anmelden"],
   setUpEnded: [
     "This address was used already, or has expired. Log in with your account, or with the keys of the first start.",
@@ -31,9 +35,15 @@ const FIELDS = [
  * @param {(options: {error: string}) => void} showLogin
  */
 export function firstRunPage(token, loggedIn, showLogin) {
+  const keeping = element("input", { type: "checkbox", checked: true });
   const send = async (/** @type {Record<string, string>} */ { company, username, password }) => {
     try {
-      const { login } = await call("POST", "/apiaccess/setup", { token, username, password });
+      const { login } = await call("POST", "/apiaccess/setup", {
+        token,
+        username,
+        password,
+        keepReplaced: keeping.checked,
+      });
       await logIn(login, password);
     } catch (/** @type {any} */ error) {
       if (error.status === 410) return showLogin({ error: t("setUpEnded") });
@@ -45,6 +55,7 @@ export function firstRunPage(token, loggedIn, showLogin) {
   };
   const page = element("main", { class: "login" });
   const form = formOf(FIELDS, {}, "wrongPassword", send, "setUpAction");
+  form.querySelector(".field-error")?.before(element("label", { class: "login-flag" }, keeping, t("setUpKeepReplaced")));
   showStep(page, t("setUpTitle"), element("p", { class: "soft login-hint" }, t("setUpText")), form);
   return page;
 }

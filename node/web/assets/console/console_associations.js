@@ -162,7 +162,7 @@ export const ASSOCIATIONS = {
     { name: "binDays", placeholder: String(BIN_DAYS_DEFAULT), isFormOnly: true, ...DAYS },
     { name: "minPasswordLength", type: "number", min: 0, max: 64, isNarrow: true },
     { name: "historyDays", placeholder: String(HISTORY_DAYS_DEFAULT), ...DAYS },
-    { name: "keepReplaced", type: "flag", fold: "keeping" },
+    { name: "keepReplaced", type: "flag", initial: true },
     { name: "sharing", type: "flag", initial: true, fold: "web" },
     { name: "corsOrigins", type: "list", keepsEmpty: true, fold: "web" },
   ],

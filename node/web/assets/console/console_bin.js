@@ -1,8 +1,10 @@
 // Bin of an association, from which the operator restores files for a customer.
 
 import { associationName, learnNames } from "./console_names.js";
-import { backLink, consoleForm, consoleView, ifOperator } from "./console_parts.js";
+import { backLink, consoleForm, consoleView, explain, ifOperator } from "./console_parts.js";
 import { call, readPages } from "/web/api.js";
+import { undoAccident } from "/web/bin_undo.js";
+import { button } from "/web/dom.js";
 import { formatSize, visibleName } from "/web/format.js";
 import { Table, timeOf, twoLines } from "/web/table.js";
 import { t } from "/web/texts.js";
@@ -72,7 +74,10 @@ export function binView(opener, key) {
     opener: [opener, backLink(`#associations/${key}`, t("association"))],
     title: t("bin"),
     text: t("binText"),
-    tools: [table.filterField((/** @type {Entry} */ { path, deletedBy }) => [path, deletedBy])],
+    tools: [
+      table.filterField((/** @type {Entry} */ { path, deletedBy }) => [path, deletedBy]),
+      ifOperator(button("restore", t("undoAccident"), () => view.run(() => undoAccident(route, explain)))),
+    ],
     parts: [table],
   });
   return view;

@@ -141,6 +141,8 @@ export function overviewView(opener) {
   needs.root.hidden = machinesSection.root.hidden = true;
   /** @type {Warning | undefined} */
   let verdict;
+  /** @type {boolean | undefined} Nothing is green above a backup that would not work. */
+  let isProtected;
   /**
    * Each check is missing until its first result, so that "all is well" needs the results of both.
    * @type {Record<string, {warnings: Warning[], troubles: Trouble[]}>}
@@ -150,9 +152,18 @@ export function overviewView(opener) {
     const checks = Object.values(found);
     const [all, faults] = [checks.flatMap((check) => check.warnings), checks.flatMap((check) => check.troubles)];
     const isWell = checks.length === 2 && all.length + faults.length === 0;
-    warnings.show([verdict, isWell && ["good", t("allIsWell")], ...all]);
+    /** @type {Warning} */
+    const calm = isProtected ? ["good", t("allIsWell")] : ["warn", t("runsUnprotected")];
+    /** @type {Warning | undefined} */
+    const copies = verdict?.[0] === "good" && !isProtected ? ["idle", verdict[1]] : verdict;
+    warnings.show([copies, isWell && isProtected !== undefined && calm, ...all]);
     troubles.show(faults.sort((one, other) => Number(other.tone === "bad") - Number(one.tone === "bad")));
     needs.root.hidden = faults.length === 0;
+  };
+
+  const noteProtected = (/** @type {boolean} */ found) => {
+    isProtected = found;
+    showWarnings();
   };
 
   const checkNodes = async () => {
@@ -203,7 +214,7 @@ export function overviewView(opener) {
     { root: warnings.root, refresh: checkNodes },
     { root: needs.root },
     { root: today.root, refresh: readToday },
-    backupsSection((action) => view.run(action)),
+    backupsSection((action) => view.run(action), noteProtected),
     { root: machinesSection.root },
     trafficSection(t("traffic"), { route: "/admin/traffic", historyHref: "#history" }, (action) => view.run(action)),
     { root: figures.root, refresh: checkLists },

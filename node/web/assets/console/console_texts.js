@@ -66,6 +66,10 @@ addTexts({
   selfSigned: ["Self-signed", "Selbstsigniert"],
   sectionsOf: ["Contents", "Inhalt"],
   allIsWell: ["Nothing needs your attention.", "Nichts braucht Ihre Aufmerksamkeit."],
+  runsUnprotected: [
+    "Everything runs, but no backup protects the installation.",
+    "Alles läuft, aber keine Sicherung schützt die Installation.",
+  ],
   entriesLost: [
     "Nodes have lost files. “filegridctl lost” lists them.",
     "Knoten haben Dateien verloren. „filegridctl lost“ listet sie auf.",

@@ -96,6 +96,11 @@ const say = wordsOf("targets", {
     "It receives backups and files of all associations. A restore also needs the secrets key.",
     "Es erhält Sicherungen und Dateien aller Kunden. Eine Wiederherstellung braucht auch die Datei secrets.key.",
   ],
+  keepDays: ["Days that a restore can go back", "Tage, die eine Wiederherstellung zurückgehen kann"],
+  keepDaysHint: [
+    "Deleted and replaced files stay in the bucket that long. This needs the cluster version 0.6.",
+    "Gelöschte und ersetzte Dateien bleiben so lange im Bucket. Das braucht die Cluster-Version 0.6.",
+  ],
   storageClass: ["Storage class", "Speicherklasse"],
   maxBytesPerSecond: ["Upload speed", "Upload-Tempo"],
   needsSecret: [
@@ -121,6 +126,7 @@ const say = wordsOf("targets", {
 
 const SERVERS = "sftp ftp";
 const STORES = "s3 azure gcs";
+const DAYS = { type: "number", min: 0, max: 365, placeholder: "" };
 const STORE_ADDRESS = ["endpoint", "bucket", "pathStyle", "account", "container", "prefix"];
 const STORE_SECRETS = ["secretAccessKey", "accountKey", "sasToken", "serviceAccountKey"];
 
@@ -174,6 +180,7 @@ function settings({ site }, target) {
     only("gcs", "serviceAccountKey", { type: "lines", isSecret: true, toApi: parseKey }),
     site.isOperator && { name: "association", ...more },
     site.isOperator && only(STORES, "protects", more, { type: "flag" }),
+    site.isOperator && { name: "keepDays", ...DAYS, ...more, ...narrow, isShown: ({ protects }) => protects },
     { name: "prefix", ...more, ...narrow },
     { name: "maxBytesPerSecond", type: "size", unit: "MB", suffix: "/s", ...more, ...narrow },
     only(STORES, "storageClass", more, narrow, { placeholder: say("usual") }),

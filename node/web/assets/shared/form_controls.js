@@ -159,6 +159,7 @@ export const CONTROLS = {
   text: textControl("input", "text"),
   password: textControl("input", "password"),
   time: textControl("input", "time"),
+  moment: textControl("input", "datetime-local"),
   lines: textControl("textarea"),
   number: numberControl,
   size: sizeControl,

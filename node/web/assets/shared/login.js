@@ -143,7 +143,7 @@ export function formOf(fields, known, wrongText, send, action = "logIn") {
   const onsubmit = async (/** @type {Event} */ event) => {
     event.preventDefault();
     /** @type {HTMLInputElement[]} */
-    const inputs = [...form.querySelectorAll("input")];
+    const inputs = [...form.querySelectorAll("input:not([type=checkbox])")];
     // A password may begin or end with a space.
     const values = inputs.map(({ name, value }) => [name, /password$/i.test(name) ? value : value.trim()]);
     error.replaceChildren();

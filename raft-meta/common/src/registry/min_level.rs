@@ -40,6 +40,8 @@ const SETTINGS_OF_V0_5: &[&str] = &[
     "refreshSeconds",
     "serverSideEncryption",
 ];
+/// Keys that 0.6 has introduced. An older node would delete the past.
+const SETTINGS_OF_V0_6: &[&str] = &["keepDays"];
 /// Event types that 0.5 has introduced. An older node cannot run a webhook that lists one.
 const EVENT_TYPES_OF_V0_5: &[&str] = &["flow.decided", "flow.superseded", "job.reminder"];
 
@@ -363,6 +365,7 @@ fn of_settings(settings: &str) -> Level {
     let has_key = |key: &&str| settings.contains(&format!("\"{key}\":"));
     if_set(&SETTINGS_OF_V0_4.iter().any(has_key), Level::V0_4)
         .max(if_set(&SETTINGS_OF_V0_5.iter().any(has_key), Level::V0_5))
+        .max(if_set(&SETTINGS_OF_V0_6.iter().any(has_key), Level::V0_6))
         .max(if_set(&has_bucket_mode(settings), Level::V0_5))
         .max(of_steps_and_keys(settings))
 }

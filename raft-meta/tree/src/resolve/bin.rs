@@ -184,7 +184,12 @@ impl Resolver<'_> {
         Ok((bin.directory, position.max(bin.start + 1)))
     }
 
-    pub(super) fn restore(&mut self, id: &str, to: Option<&TreePath>) -> Result<(), TreeError> {
+    pub(super) fn restore(
+        &mut self,
+        id: &str,
+        to: Option<&TreePath>,
+        replace: bool,
+    ) -> Result<(), TreeError> {
         let missing = || TreeError::NotFound(format!("the entry {id} of the bin"));
         let Some(Row::Dir(bin)) = self.row(ROOTS, &bin_name(self.association))? else {
             return Err(missing());
@@ -217,6 +222,10 @@ impl Resolver<'_> {
             {
                 let removal = Op::removal(directory, name, &Row::Dir(there));
                 self.push(removal, Some(EventKind::DirectoryDeleted));
+            }
+            Some(there @ Row::File(_)) if replace => {
+                self.stamp.bin.keeps_deleted = true;
+                self.discard((directory, name), there, path, EventKind::FileDeleted)?;
             }
             Some(_) => return Err(TreeError::Exists(path.to_string())),
         }

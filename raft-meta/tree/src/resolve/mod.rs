@@ -178,7 +178,7 @@ impl<'a> Resolver<'a> {
             Command::Delete { paths, root } => self.delete(paths, root),
             Command::Remove { path, what } => self.remove(path, *what),
             Command::KeepUnconfirmed { path, content, base } => self.keep_unconfirmed(path, content, *base),
-            Command::Restore { id, to } => self.restore(id, to.as_ref()),
+            Command::Restore { id, to, replace } => self.restore(id, to.as_ref(), *replace),
             Command::PurgeLocal { directory, names } => self.purge_local(*directory, names),
             Command::PurgeBin { ids, are_oldest } => self.purge_bin(ids, *are_oldest),
             Command::EmptyBin => self.empty_bin(),

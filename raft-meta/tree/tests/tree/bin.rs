@@ -117,6 +117,7 @@ impl World {
         self.run(&Command::Restore {
             id: id.to_owned(),
             to: to.map(path),
+            replace: false,
         })
     }
 

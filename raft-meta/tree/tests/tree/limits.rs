@@ -145,7 +145,11 @@ fn no_command_creates_a_path_beyond_the_depth() {
                 5 => Command::MoveOver { from, to: path },
                 6 => copy("/f", &to, true),
                 7 => copy("/d", &to, false),
-                _ => Command::Restore { id, to: Some(path) },
+                _ => Command::Restore {
+                    id,
+                    to: Some(path),
+                    replace: false,
+                },
             };
             assert_eq!(tree.run(&command), expected, "command {index}");
         }
@@ -167,6 +171,7 @@ fn the_contents_of_a_directory_must_fit_below_its_new_path() {
     let restore = |to: &str| Command::Restore {
         id: id.clone(),
         to: Some(path(to)),
+        replace: false,
     };
     assert_eq!(tree.run(&restore("/x/d")), CONTENTS_TOO_DEEP);
     assert_eq!(tree.run(&restore("/renamed")), Ok(()));
@@ -212,7 +217,14 @@ fn stored_paths_beyond_the_limits_are_replaced_moved_deleted_and_restored() {
     assert_eq!(tree.run(&moves(&[("/a", "/x/a")])), CONTENTS_TOO_DEEP);
     let id = tree.delete(&above);
     tree.delete("/a");
-    assert_eq!(tree.run(&Command::Restore { id, to: None }), Ok(()));
+    assert_eq!(
+        tree.run(&Command::Restore {
+            id,
+            to: None,
+            replace: false
+        }),
+        Ok(())
+    );
     assert_eq!(tree.run(&moves(&[(&renamed, "/f")])), Ok(()));
 }
 

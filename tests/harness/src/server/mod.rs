@@ -105,6 +105,39 @@ impl Server {
         server
     }
 
+    /// Waits until the backups have all changes.
+    #[track_caller]
+    pub fn wait_until_saved(&self) {
+        let read = || self.ask_admin(self.operator_token(), "GET", "/admin/backups", &Value::Null);
+        crate::Patience::CLUSTER.poll(|| match read().json() {
+            status if status["isCurrent"] == true && !status["lastBackupAt"].is_null() => Ok(()),
+            status => Err(status),
+        });
+    }
+
+    /// Gives a single server without files the cluster version 0.5, as if it had just been upgraded.
+    pub fn begin_at_version_0_5(&mut self) {
+        self.stop_in_order();
+        let [registry, key] = ["registry.json", "secrets.key"].map(|name| self.data().join(name));
+        let [json, secret] = [&registry, &key].map(|path| std::fs::read(path).unwrap());
+        let mut json: Value = serde_json::from_slice(&json).unwrap();
+        let rows = json["rows"].as_array_mut().unwrap();
+        rows.retain(|row| row.get("TakenOver").is_none());
+        for row in rows {
+            if let Some(version) = row.get_mut("ClusterVersion") {
+                *version = "0.5".into();
+            }
+            if let Some(Value::Object(association)) = row.get_mut("Association") {
+                association.remove("home");
+            }
+        }
+        std::fs::remove_dir_all(self.data()).unwrap();
+        std::fs::create_dir(self.data()).unwrap();
+        std::fs::write(registry, json.to_string()).unwrap();
+        filegrid_common::atomic_file::create(&key, &secret).unwrap();
+        self.start_again();
+    }
+
     /// Starts another process on a copy of this server's data.
     pub fn start_copy(&self, data: &Path) -> Self {
         let mut server = Self::on(data, self.settings.clone(), |_| {});

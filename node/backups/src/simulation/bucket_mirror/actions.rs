@@ -140,6 +140,7 @@ impl Scenario {
                 Command::Restore {
                     id: entry.id,
                     to: None,
+                    replace: false,
                 },
             );
             self.change(node, &format!("restore {path}"), restore, &[&path])

@@ -146,7 +146,7 @@ impl DirectoryGuard {
             Command::Copy { copies, .. } => copies.iter().any(|(_, to)| overlaps(to)),
             Command::Delete { paths, .. } => paths.iter().any(overlaps),
             Command::Restore { to: Some(to), .. } => overlaps(to),
-            Command::Restore { id, to: None } => {
+            Command::Restore { id, to: None, .. } => {
                 let view = view()?;
                 let entry = Bin::find(view.as_ref(), association)?.map(|bin| bin.entry(view.as_ref(), id));
                 let entry = entry.transpose()?.flatten();

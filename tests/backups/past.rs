@@ -1,0 +1,243 @@
+//! A protecting bucket returns earlier states: as a server, and as ordinary files.
+
+use std::fs;
+use std::os::unix::fs::{MetadataExt as _, symlink};
+
+use filegrid_harness::ftp::{Ftp, PASSWORD};
+use filegrid_harness::{Server, poll, poll_eq};
+use serde_json::{Value, json};
+
+use super::bucket::Bucket;
+use super::kit::{RecoveryKit, SETTINGS};
+use super::protection::{ctl, target_id};
+use super::requests::{
+    assert_present, create, create_tenant, download, entries, get, items, lost, moment, protect, put, send,
+    wait_until_mirrored, wait_until_saved,
+};
+
+#[test]
+fn a_new_protection_keeps_seven_days_until_the_operator_changes_them() {
+    let (bucket, node) = (Bucket::start(), Server::start());
+    protect(&node, &bucket);
+    let (id, status) = (target_id(&node), || {
+        get(&node, "/admin/backups")["targets"][0].take()
+    });
+    let since = status()["restorableSince"].take();
+    assert!(status()["keepDays"] == 7 && since.is_i64(), "{}", status());
+    assert!(ctl(&node, &["protect", &id, "--keep-days", "30"], 0).contains("30 days"));
+    let route = format!("/admin/targets/{id}");
+    // More days, or a forged beginning, bring back nothing.
+    send(&node, "PATCH", &route, &json!({"keptSince": 1}));
+    assert_eq!(
+        (&status()["keepDays"], &status()["restorableSince"]),
+        (&json!(30), &since)
+    );
+    let patch = |fields| {
+        node.ask_admin(node.operator_token(), "PATCH", &route, &fields)
+            .status
+    };
+    assert_eq!(patch(json!({"keepDays": 366})), 400);
+
+    send(&node, "PATCH", &route, &json!({"keepDays": 0}));
+    send(&node, "PATCH", &route, &json!({"name": "as before an upgrade"}));
+    assert_eq!(
+        (&status()["keepDays"], &status()["restorableSince"]),
+        (&json!(0), &Value::Null)
+    );
+    wait_until_saved(&node);
+    assert!(ctl(&node, &["backups"], 0).contains("--keep-days 7"));
+    send(&node, "PATCH", &route, &json!({"protects": false}));
+    assert_eq!(patch(json!({"keepDays": 7})), 400);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_server_of_the_past_undoes_nothing_and_revives_no_password() {
+    let (bucket, mirrored, node) = (Bucket::start(), Bucket::start(), Server::start_with(&SETTINGS));
+    put(&node, &["/ledger", "/deleted"]);
+    for name in ["anna", "bob"] {
+        node.add_account(name, PASSWORD, "/", "RW");
+    }
+    let target = create(&node, "/targets", &mirrored.target());
+    let jobs = [
+        ("/mirrors", json!({"target": target})),
+        (
+            "/retention",
+            json!({"path": "/old", "action": "delete", "olderThanDays": 1}),
+        ),
+        (
+            "/flows",
+            json!({"from": {"path": "/in"}, "to": {"path": "/done"}}),
+        ),
+    ]
+    .map(|(route, fields)| format!("{route}/{}", create(&node, route, &fields)));
+    wait_until_mirrored(&node);
+    protect(&node, &bucket);
+    let before = moment();
+    node.put("/ledger", b"garbage");
+    put(&node, &["/later"]);
+    node.call("/api/delete", json!({"Filelist": ["/deleted"]}));
+    node.empty_bin();
+    send(
+        &node,
+        "PATCH",
+        "/ftpaccounts",
+        &json!({"Id": 2, "Password": "another long password"}),
+    );
+    wait_until_mirrored(&node);
+    wait_until_saved(&node);
+    let (kit, rounds) = (
+        RecoveryKit::new(&node, &bucket),
+        bucket.rounds(node.association()),
+    );
+    drop(node);
+
+    for time in ["2020-01-01", "2999-01-01 10:00"] {
+        let refused = kit.restore(&["--at", time]);
+        assert!(
+            refused.text().contains("keeps the times from 20") && !refused.has_data(),
+            "{}",
+            refused.text()
+        );
+    }
+    assert!(kit.restore(&["--check", "--at", &before]).output.status.success());
+    let restored = kit.restore(&["--at", &before]);
+    let text = restored.text();
+    assert!(
+        text.contains("Returning to 20") && text.contains("Disabled the account \"bob\""),
+        "{text}"
+    );
+    assert!(
+        text.contains("begins disabled") && text.contains("filegrid operator-token"),
+        "{text}"
+    );
+    let node = kit.start(restored, &[]);
+    node.wait_for_log("this node had lost all files");
+    assert_present(&node, &["/ledger", "/deleted"]);
+    assert_eq!(node.tree(), ["/", "/deleted", "/ledger"]);
+    assert_eq!(lost(&node), [""; 0]);
+    for job in &jobs {
+        poll_eq!(get(&node, job)["enabled"], false);
+    }
+    assert!(Ftp::connect(&node).try_login("anna") && !Ftp::connect(&node).try_login("bob"));
+    assert!(rounds.iter().all(|round| bucket.store.content(round).is_some()));
+
+    // The mirror neither returns its later objects, nor destroys them.
+    send(&node, "PATCH", &jobs[0], &json!({"enabled": true}));
+    poll_eq!(items(&node, &format!("{}/conflicts", jobs[0])).len(), 2);
+    assert_eq!(mirrored.store.content("ledger").unwrap(), b"garbage");
+    assert_present(&node, &["/ledger"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_deleted_association_returns_with_its_keys() {
+    let (bucket, mut node, directory) = (Bucket::start(), Server::start(), tempfile::tempdir().unwrap());
+    let tenant = create_tenant(&node, &json!({"name": "Acme"}));
+    let token = node.login(&tenant);
+    poll(|| {
+        node.upload_as(&token, &[("f", "contract", b"signed")], None)
+            .status
+            == 200
+    });
+    protect(&node, &bucket);
+    let (before, route) = (moment(), format!("/admin/associations/{}", tenant[0]));
+    send(&node, "PATCH", &route, &json!({"enabled": false}));
+    send(&node, "DELETE", &route, &Value::Null);
+    poll(|| items(&node, "/admin/associations").len() == 1);
+    wait_until_saved(&node);
+    let (kit, out) = (RecoveryKit::new(&node, &bucket), directory.path());
+
+    assert!(kit.export(out, &["--association=Acme"], 1).contains("--at"));
+    kit.export(out, &["--association=Acme", "--at", &before], 0);
+    assert_eq!(fs::read(out.join("contract")).unwrap(), b"signed");
+    kit.export(out, &["--at", &before], 0);
+    assert!(out.join(&tenant[0]).join("contract").is_file() && out.join(node.association()).is_dir());
+    let copy = kit.start(kit.restore(&["--at", &before]), &["--passive"]);
+    assert_eq!(download(&copy, &copy.login(&tenant), "/contract"), "signed");
+
+    // Its successor with the same key lists the files that return.
+    node.allow_log("had other rows than this node");
+    let token = node.login(&create_tenant(
+        &node,
+        &json!({"name": "Acme", "associationKey": tenant[0]}),
+    ));
+    poll(|| {
+        node.upload_as(&token, &[("f", "contract", b"signed")], None)
+            .status
+            == 200
+    });
+    poll(|| {
+        node.json(&token, "/api/list/tree", &json!({}))
+            .text()
+            .contains("contract")
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_export_overwrites_nothing_and_lists_what_it_cannot_return() {
+    let (bucket, node, directory) = (Bucket::start(), Server::start(), tempfile::tempdir().unwrap());
+    let failing = ["/taken", "/linked/a", "/missing", "/damaged"];
+    put(&node, &["/books/ü 1.csv", "/books/old/a"]);
+    put(&node, &failing);
+    node.put("/empty", b"");
+    protect(&node, &bucket);
+    let (kit, mtime) = (
+        RecoveryKit::new(&node, &bucket),
+        entries(&node, "/books/old")[0]["modifiedAt"].take(),
+    );
+    drop(node);
+    bucket.store.remove(&bucket.uploads_of("/missing")[0]).unwrap();
+    bucket
+        .store
+        .insert(&bucket.uploads_of("/damaged")[0], b"/dXmaged")
+        .unwrap();
+    let [out, outside, part] = ["out", "outside", "part"].map(|name| directory.path().join(name));
+    fs::create_dir(&out).unwrap();
+    fs::create_dir(&outside).unwrap();
+    fs::write(out.join("taken"), "mine!!").unwrap();
+    symlink(&outside, out.join("linked")).unwrap();
+    let writes = bucket.writes();
+
+    let text = kit.export(&out, &[], 1);
+    for path in failing {
+        let name = path.trim_end_matches("/a");
+        assert!(text.contains(&format!("Cannot return \"{name}\"")), "{text}");
+    }
+    let names = |path| {
+        Vec::from_iter(
+            fs::read_dir(path)
+                .unwrap()
+                .map(|entry| entry.unwrap().file_name()),
+        )
+    };
+    assert_eq!(
+        (names(&out).len(), names(&outside).len()),
+        (4, 0),
+        "{:?}",
+        names(&out)
+    );
+    assert_eq!(fs::read(out.join("taken")).unwrap(), b"mine!!");
+    assert_eq!(
+        fs::read_to_string(out.join("books/ü 1.csv")).unwrap(),
+        "/books/ü 1.csv"
+    );
+    let file = fs::metadata(out.join("books/old/a")).unwrap();
+    assert_eq!(file.mtime() * 1000 + file.mtime_nsec() / 1_000_000, mtime);
+
+    assert!(
+        kit.export(&out, &["--path=books/"], 0)
+            .contains("2 further files were there already")
+    );
+    assert!(
+        kit.export(&part, &["--path=/books/old/a"], 0)
+            .contains("Wrote 1 files")
+    );
+    assert!(part.join("books/old/a").is_file());
+    assert!(
+        kit.export(&part, &["--path=/nothing"], 1)
+            .contains("has no \"/nothing\"")
+    );
+    assert_eq!(bucket.writes(), writes);
+}
