@@ -52,6 +52,21 @@ fn a_new_protection_keeps_seven_days_until_the_operator_changes_them() {
 
 #[test]
 #[ignore = "slow"]
+fn only_days_that_the_operator_asks_for_end_the_rollback() {
+    let (bucket, mut node) = (Bucket::start(), Server::start());
+    node.begin_at_version_0_5();
+    protect(&node, &bucket);
+    let is_raised = || {
+        let registry = fs::read_to_string(node.data().join("registry.json")).unwrap();
+        registry.contains(r#""ClusterVersion": "0.6""#)
+    };
+    assert!(get(&node, "/admin/backups")["targets"][0]["keepDays"] == 0 && !is_raised());
+    ctl(&node, &["protect", &target_id(&node), "--keep-days", "7"], 0);
+    poll(is_raised);
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_server_of_the_past_undoes_nothing_and_revives_no_password() {
     let (bucket, mirrored, node) = (Bucket::start(), Bucket::start(), Server::start_with(&SETTINGS));
     put(&node, &["/ledger", "/deleted"]);

@@ -9,8 +9,8 @@ use super::{Cluster, assert_files, put_files};
 use crate::backups::bucket::Bucket;
 use crate::backups::kit::{RecoveryKit, SETTINGS, allow_loss};
 use crate::backups::requests::{
-    assert_present, create_delivery, create_tenant, deliver, download, entries, get, items, lost, pause,
-    protect, put, rename, send, undelete,
+    assert_present, create_delivery, create_tenant, deliver, download, entries, get, items, lost, moment,
+    pause, protect, put, rename, send, undelete,
 };
 
 const PASSWORD: &str = "a long password";
@@ -168,4 +168,29 @@ fn a_node_without_replicas_gets_its_files_from_the_protecting_bucket() {
     assert_files(node, &[1]);
     assert_eq!(download(node, &node.token, "/new/a"), "/old/a");
     poll_eq!(lost(node), [""; 0]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_moments_before_and_after_a_failover_return() {
+    let (bucket, mut cluster) = (Bucket::start(), Cluster::replicated(2, &[]));
+    cluster.nodes.iter_mut().for_each(|node| node.allow_log("backup"));
+    let write = |node: &Server, content: &str| {
+        until(200, || node.upload(&[("f", "ledger", content.as_bytes())], None));
+        // The status is never current while a node is down.
+        pause(MAX_LOSS_S);
+        (moment(), content.to_owned())
+    };
+    protect(&cluster.nodes[0], &bucket);
+    let mut states = vec![write(&cluster.nodes[0], "first")];
+    cluster.kill(0);
+    cluster.wait_until(|group| group.primary == cluster.ids[1]);
+    let node = &cluster.nodes[1];
+    states.push(write(node, "second"));
+    put(node, &["/ledger"]);
+    let kit = RecoveryKit::with_key(node, &bucket, Path::new(&cluster.member.secrets_key()));
+    for (moment, content) in states {
+        let copy = kit.start(kit.restore(&["--at", &moment]), &["--passive"]);
+        assert_eq!(download(&copy, &copy.token, "/ledger"), content);
+    }
 }
