@@ -5,6 +5,7 @@ use std::collections::{HashMap, HashSet};
 use filegrid_common::registry::{Registry, ResourceKind};
 use filegrid_lifecycle::mirrors::{SavedMirror, SavedObject};
 use filegrid_lifecycle::object_key::parse_archive_key;
+use filegrid_lifecycle::upload::has_content_of;
 use filegrid_store::ARCHIVE_DIRECTORY;
 use filegrid_store::kv::KvBatch;
 use filegrid_tree::{AssociationId, FileRow, RemoteContent, Row, TreePath, View, lookup};
@@ -19,6 +20,8 @@ use crate::backups::stored_contents::{self, ContentId};
 ///
 /// The restored node searches further ones faster.
 const LOOKS_MAX_COUNT: usize = 10_000;
+/// Held objects of an association whose bytes are compared with a file.
+const READS_MAX_COUNT: usize = 100;
 
 /// Result of the search for a content.
 pub(super) enum Location {
@@ -49,9 +52,10 @@ pub(super) struct Locator<'a, 'o> {
     /// Archived objects, and those of files that were moved or deleted before their mirror followed.
     by_content: HashMap<Content, RemoteContent>,
     has_indexed_mirrors: bool,
-    /// Held objects by entity tag and size, each with the index of its mirror.
-    held: HashMap<(Option<String>, u64), (usize, RemoteContent)>,
+    /// Held objects by their size, each with the index of its mirror.
+    held: HashMap<u64, Vec<(usize, RemoteContent)>>,
     looks_count: usize,
+    reads_count: usize,
     /// Versions of all files that were searched.
     versions: HashSet<u64>,
 }
@@ -72,11 +76,11 @@ impl<'a, 'o> Locator<'a, 'o> {
             .map(|mirror| mirror.map(|mirror| (mirror, false)))
             .collect::<Result<_, _>>()?;
         mirrors.sort_by_key(|(mirror, _)| !mirror.files.is_bucket);
-        let mut held = HashMap::new();
+        let mut held: HashMap<_, Vec<_>> = HashMap::new();
         for (index, (mirror, is_listed)) in mirrors.iter_mut().enumerate() {
             let target = mirror.files.target;
             let mut note_held = |object: &RemoteContent, size| {
-                drop(held.insert((object.etag.clone(), size), (index, object.clone())))
+                held.entry(size).or_default().push((index, object.clone()));
             };
             *is_listed = listings.has_metadata(target)
                 && listings.list(target, &mirror.files.prefix, &mut |_, _| {}).await
@@ -102,6 +106,7 @@ impl<'a, 'o> Locator<'a, 'o> {
             has_indexed_mirrors: false,
             held,
             looks_count: 0,
+            reads_count: 0,
             versions: HashSet::new(),
         })
     }
@@ -170,19 +175,48 @@ impl<'a, 'o> Locator<'a, 'o> {
         if let Some(object) = self.find_elsewhere(content).await? {
             return Ok(Location::Found(object));
         }
-        if let Some((index, object)) = expected
-            .as_ref()
-            .and_then(|expected| self.held.get(&(expected.etag.clone(), row.size)))
-            && let Some((mirror, _)) = self.mirrors.get(*index)
+        if let Some((index, object)) = self.find_held(expected.as_ref(), row).await
+            && let Some((mirror, _)) = self.mirrors.get(index)
         {
             mirror.keep_held(&object.key, batch);
-            return Ok(Location::Found(object.clone()));
+            return Ok(Location::Found(object));
         }
         Ok(match self.find_unrecorded(path, row).await {
             Some(object) => Location::Found(object),
             None if is_checked && self.looks_count < LOOKS_MAX_COUNT => Location::Missing(expected),
             None => Location::Unchecked(expected),
         })
+    }
+
+    /// Returns a held object with the content of a file, and the index of its mirror.
+    ///
+    /// The row of a file that the node has just fetched names no object any more, so only the bytes tell.
+    async fn find_held(
+        &mut self,
+        expected: Option<&RemoteContent>,
+        row: &FileRow,
+    ) -> Option<(usize, RemoteContent)> {
+        let held = self.held.get(&row.size)?;
+        if let Some(expected) = expected {
+            return held
+                .iter()
+                .find(|(_, object)| object.etag == expected.etag)
+                .cloned();
+        }
+        for (index, object) in held.iter().filter(|_| row.has_crc32()) {
+            if self.reads_count == READS_MAX_COUNT {
+                break;
+            }
+            self.reads_count += 1;
+            let (target, location) = self.listings.address_of(object).ok()?;
+            if has_content_of(&target, row, location.as_ref())
+                .await
+                .unwrap_or(false)
+            {
+                return Some((*index, object.clone()));
+            }
+        }
+        None
     }
 
     /// Returns the content of a file at a protecting target. Clears `is_checked` if one cannot be listed.
