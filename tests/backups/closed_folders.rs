@@ -21,7 +21,7 @@ struct Office {
     bucket: Arc<Bucket>,
 }
 
-fn closed(names: &[&str]) -> Value {
+pub(super) fn closed(names: &[&str]) -> Value {
     names
         .iter()
         .map(|name| json!({"name": name, "rights": []}))

@@ -135,7 +135,8 @@ fn each_content_is_uploaded_once_and_comes_back() {
 #[test]
 #[ignore = "slow"]
 fn a_change_of_the_registry_does_not_send_a_large_tree_again() {
-    let (bucket, mut node) = (Bucket::start(), Server::start());
+    let bucket = Bucket::start();
+    let mut node = Server::start();
     node.begin_at_version_0_5();
     for batch in 0..6 {
         put_many(&node, &format!("{batch}{}", "n".repeat(240)), 1000, b"");

@@ -41,7 +41,8 @@ fn assert_skipped(kit: &RecoveryKit, round: &str, count: usize) {
 #[test]
 #[ignore = "slow"]
 fn a_damaged_or_missing_round_gives_the_state_before_it() {
-    let (bucket, mut node) = (Bucket::start(), Server::start());
+    let bucket = Bucket::start();
+    let mut node = Server::start();
     node.allow_log("backup");
     put(&node, &FILES[..1]);
     protect(&node, &bucket);
@@ -112,7 +113,8 @@ fn a_missing_content_and_a_wrong_key_are_named() {
 #[test]
 #[ignore = "slow"]
 fn a_backup_of_the_earlier_kind_is_restored_by_its_name_or_without_rounds() {
-    let (bucket, mut node) = (Bucket::start(), Server::start_with(&SETTINGS));
+    let bucket = Bucket::start();
+    let mut node = Server::start_with(&SETTINGS);
     node.begin_at_version_0_5();
     put(&node, &["/in/a"]);
     create(
@@ -135,7 +137,8 @@ fn a_backup_of_the_earlier_kind_is_restored_by_its_name_or_without_rounds() {
 #[test]
 #[ignore = "slow"]
 fn a_check_fails_for_an_association_without_rounds() {
-    let (bucket, mut node) = (Bucket::start(), Server::start());
+    let bucket = Bucket::start();
+    let mut node = Server::start();
     node.begin_at_version_0_5();
     put(&node, &["/a"]);
     protect(&node, &bucket);

@@ -49,7 +49,8 @@ fn files_that_a_bucket_mirror_has_renamed_after_the_last_round_return_once() {
 #[test]
 #[ignore = "slow"]
 fn a_file_that_a_bucket_mirror_has_renamed_after_a_backup_of_the_member_returns_once() {
-    let (bucket, mut node) = (Bucket::start(), Server::start_with(&SETTINGS));
+    let bucket = Bucket::start();
+    let mut node = Server::start_with(&SETTINGS);
     node.begin_at_version_0_5();
     let (node, _) = add_mirrors(node, &bucket, &["/bucket/old", "/bucket/unmoved"], &["bucket"]);
     wait_until_saved(&node);

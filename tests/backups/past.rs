@@ -17,11 +17,11 @@ use super::requests::{
 
 #[test]
 fn a_new_protection_keeps_seven_days_until_the_operator_changes_them() {
-    let (bucket, node) = (Bucket::start(), Server::start());
+    let bucket = Bucket::start();
+    let node = Server::start();
     protect(&node, &bucket);
-    let (id, status) = (target_id(&node), || {
-        get(&node, "/admin/backups")["targets"][0].take()
-    });
+    let id = target_id(&node);
+    let status = || get(&node, "/admin/backups")["targets"][0].take();
     let since = status()["restorableSince"].take();
     assert!(status()["keepDays"] == 7 && since.is_i64(), "{}", status());
     assert!(ctl(&node, &["protect", &id, "--keep-days", "30"], 0).contains("30 days"));
@@ -53,7 +53,8 @@ fn a_new_protection_keeps_seven_days_until_the_operator_changes_them() {
 #[test]
 #[ignore = "slow"]
 fn only_days_that_the_operator_asks_for_end_the_rollback() {
-    let (bucket, mut node) = (Bucket::start(), Server::start());
+    let bucket = Bucket::start();
+    let mut node = Server::start();
     node.begin_at_version_0_5();
     protect(&node, &bucket);
     let is_raised = || {
@@ -68,7 +69,9 @@ fn only_days_that_the_operator_asks_for_end_the_rollback() {
 #[test]
 #[ignore = "slow"]
 fn a_server_of_the_past_undoes_nothing_and_revives_no_password() {
-    let (bucket, mirrored, node) = (Bucket::start(), Bucket::start(), Server::start_with(&SETTINGS));
+    let bucket = Bucket::start();
+    let mirrored = Bucket::start();
+    let node = Server::start_with(&SETTINGS);
     put(&node, &["/ledger", "/deleted"]);
     for name in ["anna", "bob"] {
         node.add_account(name, PASSWORD, "/", "RW");
@@ -101,10 +104,8 @@ fn a_server_of_the_past_undoes_nothing_and_revives_no_password() {
     );
     wait_until_mirrored(&node);
     wait_until_saved(&node);
-    let (kit, rounds) = (
-        RecoveryKit::new(&node, &bucket),
-        bucket.rounds(node.association()),
-    );
+    let kit = RecoveryKit::new(&node, &bucket);
+    let rounds = bucket.rounds(node.association());
     drop(node);
 
     for time in ["2020-01-01", "2999-01-01 10:00"] {
@@ -147,7 +148,9 @@ fn a_server_of_the_past_undoes_nothing_and_revives_no_password() {
 #[test]
 #[ignore = "slow"]
 fn a_deleted_association_returns_with_its_keys() {
-    let (bucket, mut node, directory) = (Bucket::start(), Server::start(), tempfile::tempdir().unwrap());
+    let bucket = Bucket::start();
+    let mut node = Server::start();
+    let directory = tempfile::tempdir().unwrap();
     let tenant = create_tenant(&node, &json!({"name": "Acme"}));
     let token = node.login(&tenant);
     poll(|| {
@@ -156,12 +159,14 @@ fn a_deleted_association_returns_with_its_keys() {
             == 200
     });
     protect(&node, &bucket);
-    let (before, route) = (moment(), format!("/admin/associations/{}", tenant[0]));
+    let before = moment();
+    let route = format!("/admin/associations/{}", tenant[0]);
     send(&node, "PATCH", &route, &json!({"enabled": false}));
     send(&node, "DELETE", &route, &Value::Null);
     poll(|| items(&node, "/admin/associations").len() == 1);
     wait_until_saved(&node);
-    let (kit, out) = (RecoveryKit::new(&node, &bucket), directory.path());
+    let kit = RecoveryKit::new(&node, &bucket);
+    let out = directory.path();
 
     assert!(kit.export(out, &["--association=Acme"], 1).contains("--at"));
     kit.export(out, &["--association=Acme", "--at", &before], 0);
@@ -192,16 +197,16 @@ fn a_deleted_association_returns_with_its_keys() {
 #[test]
 #[ignore = "slow"]
 fn an_export_overwrites_nothing_and_lists_what_it_cannot_return() {
-    let (bucket, node, directory) = (Bucket::start(), Server::start(), tempfile::tempdir().unwrap());
+    let bucket = Bucket::start();
+    let node = Server::start();
+    let directory = tempfile::tempdir().unwrap();
     let failing = ["/taken", "/linked/a", "/missing", "/damaged"];
     put(&node, &["/books/ü 1.csv", "/books/old/a"]);
     put(&node, &failing);
     node.put("/empty", b"");
     protect(&node, &bucket);
-    let (kit, mtime) = (
-        RecoveryKit::new(&node, &bucket),
-        entries(&node, "/books/old")[0]["modifiedAt"].take(),
-    );
+    let kit = RecoveryKit::new(&node, &bucket);
+    let mtime = entries(&node, "/books/old")[0]["modifiedAt"].take();
     drop(node);
     bucket.store.remove(&bucket.uploads_of("/missing")[0]).unwrap();
     bucket

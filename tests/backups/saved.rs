@@ -10,6 +10,7 @@ use filegrid_harness::{Server, poll, poll_eq, poll_for, program};
 use serde_json::{Value, json};
 
 use super::bucket::{Bucket, Saved};
+use super::closed_folders::closed;
 use super::kit::{RecoveryKit, SETTINGS, allow_loss};
 use super::protection::ctl;
 use super::requests::{
@@ -22,7 +23,8 @@ fn roll_back(bucket: &Bucket, change: impl FnOnce(&Server)) -> Server {
     let mut node = Server::start();
     put(&node, &["/yesterday"]);
     protect(&node, bucket);
-    let (data, snapshot) = (node.data().to_owned(), node.data().with_file_name("snapshot"));
+    let data = node.data().to_owned();
+    let snapshot = node.data().with_file_name("snapshot");
     node.stop_in_order();
     assert_success(&run(Command::new("cp").arg("-a").args([&data, &snapshot])));
     node.start_again();
@@ -42,9 +44,8 @@ fn roll_back(bucket: &Bucket, change: impl FnOnce(&Server)) -> Server {
 fn older_data_displaces_no_newer_backup_until_the_operator_reclaims() {
     let bucket = Bucket::start();
     let mut node = roll_back(&bucket, |node| put(node, &["/today"]));
-    let (writes, is_superseded) = (bucket.writes(), |node: &Server| {
-        get(node, "/admin/backups")["isSuperseded"].take()
-    });
+    let writes = bucket.writes();
+    let is_superseded = |node: &Server| get(node, "/admin/backups")["isSuperseded"].take();
     poll_eq!(is_superseded(&node), true);
     // Neither a later upload nor a restart makes it forget.
     put(&node, &["/later"]);
@@ -101,7 +102,9 @@ fn protection_has_the_files_of_an_ordinary_mirror_and_names_a_bucket_mirror() {
 #[test]
 #[ignore = "needs faketime"]
 fn a_check_fails_on_a_backup_that_has_stopped() {
-    let (bucket, node, clock) = (Bucket::start(), Server::start(), WallClock::with_offset(2));
+    let bucket = Bucket::start();
+    let node = Server::start();
+    let clock = WallClock::with_offset(2);
     protect(&node, &bucket);
     let kit = RecoveryKit::new(&node, &bucket);
     kit.check(0);
@@ -117,7 +120,8 @@ fn a_check_fails_on_a_backup_that_has_stopped() {
 #[test]
 #[ignore = "slow"]
 fn a_check_names_an_association_that_is_newer_than_the_saved_accounts() {
-    let (bucket, mut node) = (Bucket::start(), Server::start());
+    let bucket = Bucket::start();
+    let mut node = Server::start();
     node.allow_log("backup");
     protect(&node, &bucket);
     bucket.refuse(|key, _| matches!(Saved::by(key), Some(Saved::Registry | Saved::Member)));
@@ -130,7 +134,9 @@ fn a_check_names_an_association_that_is_newer_than_the_saved_accounts() {
 #[test]
 #[ignore = "slow"]
 fn a_server_that_is_restored_from_a_copy_reads_that_copy_and_tells_of_missing_contents() {
-    let (bucket, copy, node) = (Bucket::start(), Bucket::start(), Server::start());
+    let bucket = Bucket::start();
+    let copy = Bucket::start();
+    let node = Server::start();
     put(&node, &["/a", "/b"]);
     protect(&node, &bucket);
     let kit = RecoveryKit::new(&node, &copy);
@@ -154,17 +160,12 @@ fn a_server_that_is_restored_from_a_copy_reads_that_copy_and_tells_of_missing_co
     });
 }
 
-fn closed(names: &[&str]) -> Value {
-    names
-        .iter()
-        .map(|name| json!({"name": name, "rights": []}))
-        .collect()
-}
-
 #[test]
 #[ignore = "slow"]
 fn later_objects_that_an_account_would_reach_become_conflicts() {
-    let (bucket, mirrored, mut node) = (Bucket::start(), Bucket::start(), Server::start_with(&SETTINGS));
+    let bucket = Bucket::start();
+    let mirrored = Bucket::start();
+    let mut node = Server::start_with(&SETTINGS);
     node.allow_log("backup");
     put(&node, &["/team/hr/plan"]);
     node.add_account("bob", PASSWORD, "/team", "RO");
@@ -242,7 +243,8 @@ fn no_change_of_folders_opens_a_directory_that_has_left_its_restriction() {
 #[test]
 #[ignore = "slow"]
 fn every_kind_of_target_receives_only_rounds_once_the_cluster_version_is_raised() {
-    let (objects, directory) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let objects = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let place = objects.path().to_str().unwrap();
     let mut node = Server::start_with(&[("target_directories", place)]);
     node.begin_at_version_0_5();

@@ -23,7 +23,8 @@ fn accident_of(name: &str) -> Value {
 
 #[test]
 fn each_path_gets_its_state_from_before_the_accident() {
-    let (node, files) = (start(), ["/ledger", "/in/deleted", "/in/reused"]);
+    let node = start();
+    let files = ["/ledger", "/in/deleted", "/in/reused"];
     put(&node, &files);
     put(&node, &["/earlier", "/by another"]);
     let mut bob = Ftp::login_as(&node, "bob");
@@ -85,7 +86,8 @@ fn a_deleted_directory_returns_before_its_replaced_files() {
 fn an_undo_reaches_only_what_its_caller_may_restore() {
     let node = start();
     put(&node, &["/team/a", "/other/a"]);
-    let (mut bob, request) = (Ftp::login_as(&node, "bob"), accident_of("bob"));
+    let mut bob = Ftp::login_as(&node, "bob");
+    let request = accident_of("bob");
     for path in ["/team/a", "/other/a"] {
         bob.upload(&format!("STOR {path}"), b"garbage");
     }

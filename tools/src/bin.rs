@@ -62,7 +62,9 @@ impl UndoneInfo {
         } else {
             ("restored", "moved")
         };
-        let (restored, bytes, replaced) = (self.restored, size(self.bytes), self.replaced);
+        let restored = self.restored;
+        let bytes = size(self.bytes);
+        let replaced = self.replaced;
         let mut lines = vec![format!(
             "{restore} {restored} entries with {bytes}, and {replace} {replaced} present files to the bin"
         )];
@@ -88,7 +90,8 @@ impl AdminClient {
         since_ms: i64,
         is_preview: bool,
     ) -> Result<CommandOutput, String> {
-        let (path, mut all) = (format!("{}/undo", path_of(association)), UndoneInfo::default());
+        let path = format!("{}/undo", path_of(association));
+        let mut all = UndoneInfo::default();
         loop {
             let request =
                 json!({"deletedBy": account, "since": since_ms, "dryRun": is_preview, "cursor": all.cursor});

@@ -78,7 +78,8 @@ async fn process(
 ///
 /// The members have forgotten that row, and list nothing until a comparison sends it again.
 fn has_inherited_root(shard: &Background, association: &Association, is_start: bool) -> Result<bool, Error> {
-    let (view, mut is_empty) = (shard.store.view(), true);
+    let view = shard.store.view();
+    let mut is_empty = true;
     let Some(Row::Dir(root)) = lookup(view.as_ref(), association.key, &TreePath::root())? else {
         return Ok(false);
     };

@@ -73,7 +73,8 @@ fn describe(association: &RestoredAssociation) -> Vec<String> {
 /// Prints the steps that follow a restore. `is_past` is true after `--at`.
 #[allow(clippy::print_stdout, reason = "the output of the command")]
 pub(super) fn print_next_steps(restored: &RestoredData, data: &Path, is_past: bool) {
-    let (node, data) = (restored.node, data.display());
+    let node = restored.node;
+    let data = data.display();
     let associations = || restored.associations.iter().flatten();
     // A backup of the member does not tell which flows it has.
     let has_flows = restored.associations.is_none() || associations().any(|one| !one.flows.is_empty());

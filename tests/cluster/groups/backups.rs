@@ -173,7 +173,8 @@ fn a_node_without_replicas_gets_its_files_from_the_protecting_bucket() {
 #[test]
 #[ignore = "slow"]
 fn the_moments_before_and_after_a_failover_return() {
-    let (bucket, mut cluster) = (Bucket::start(), Cluster::replicated(2, &[]));
+    let bucket = Bucket::start();
+    let mut cluster = Cluster::replicated(2, &[]);
     cluster.nodes.iter_mut().for_each(|node| node.allow_log("backup"));
     let write = |node: &Server, content: &str| {
         until(200, || node.upload(&[("f", "ledger", content.as_bytes())], None));

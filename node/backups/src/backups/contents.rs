@@ -409,7 +409,8 @@ impl<'a> Copier<'a> {
     }
 
     async fn delete_expired(&mut self) -> Result<(), Failure> {
-        let (backup, target) = (self.backup, self.backup.open_contents()?);
+        let backup = self.backup;
+        let target = self.backup.open_contents()?;
         if let Some(horizon_ms) = horizon_ms(&target)
             && let Some(past) = self.stored.spare_past(round_time_ms(), horizon_ms)
         {

@@ -76,7 +76,9 @@ impl Destinations {
         let is_protected = registry
             .resources_of(AssociationId::NIL, ResourceKind::Target)
             .any(|target| target.protects());
-        let (mut targets, mut further, mut has_files) = (BTreeMap::new(), Vec::new(), false);
+        let mut targets = BTreeMap::new();
+        let mut further = Vec::new();
+        let mut has_files = false;
         for target in registry
             .resources()
             .filter(|resource| resource.kind == ResourceKind::Target)

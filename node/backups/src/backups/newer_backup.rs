@@ -51,12 +51,14 @@ impl Backup<'_> {
     }
 
     async fn has_newer_backup(&self) -> Result<bool, Failure> {
-        let (context, target) = (self.context, self.open_target()?);
+        let context = self.context;
+        let target = self.open_target()?;
         let rounds = list_rounds(&target, Some(Stream::Registry(context.node))).await?;
         let Some(&last) = rounds.last() else {
             return Ok(false);
         };
-        let (sealed, registry) = (fetch_round(&target, last).await?, context.registrar.current());
+        let sealed = fetch_round(&target, last).await?;
+        let registry = context.registrar.current();
         let round = sealed.and_then(|sealed| Round::open(context.registrar.secrets(), &last, &sealed).ok());
         let (epoch, revision) = round.map(|round| round.header.position).unwrap_or_default();
         if epoch == registry.epoch() && revision > registry.revision() {

@@ -32,7 +32,9 @@ pub(super) async fn remove_old(target: &OpenTarget, present: RoundName) -> bool 
 }
 
 async fn try_to_remove(target: &OpenTarget, present: RoundName) -> Result<bool, TargetError> {
-    let (horizon_ms, mut old, mut has_more) = (horizon_ms(target), Vec::new(), false);
+    let horizon_ms = horizon_ms(target);
+    let mut old = Vec::new();
+    let mut has_more = false;
     let mut objects = target.store.list(Some(&present.stream.directory()));
     while let Some(object) = objects.try_next().await? {
         let Some(name) = RoundName::parse(&object.location).filter(|name| name.series < present.series)
@@ -57,7 +59,9 @@ async fn try_to_remove(target: &OpenTarget, present: RoundName) -> Result<bool, 
 
 /// Returns the bytes of all series of a stream but the newest.
 pub(super) async fn earlier_bytes(target: &OpenTarget, stream: Stream) -> Result<u64, TargetError> {
-    let (mut objects, mut bytes, mut newest) = (target.store.list(Some(&stream.directory())), 0, (0, 0));
+    let mut objects = target.store.list(Some(&stream.directory()));
+    let mut bytes = 0;
+    let mut newest = (0, 0);
     while let Some(object) = objects.try_next().await? {
         let series = RoundName::parse(&object.location).map_or(0, |name| name.series);
         newest = newest.max((series, 0));

@@ -44,7 +44,8 @@ pub(super) async fn read(target: &OpenTarget, epoch: u64) -> Result<PastContents
 
 /// Replaces the record.
 pub(super) async fn write(target: &OpenTarget, epoch: u64, past: &PastContents) -> Result<(), TargetError> {
-    let (mut is_refused, mut text) = (false, format!("{epoch}\n"));
+    let mut is_refused = false;
+    let mut text = format!("{epoch}\n");
     let mut upload = BackupUpload::begin(target, KEY.into(), &mut is_refused).await?;
     for (id, since_ms) in past {
         let _ = writeln!(text, "{} {since_ms}", id.key());

@@ -136,7 +136,8 @@ impl Backup<'_> {
     }
 
     async fn is_newest_and_whole(&self, series: &mut OpenSeries) -> Result<bool, Failure> {
-        let (target, next) = (self.open_target()?, series.next);
+        let target = self.open_target()?;
+        let next = series.next;
         let names = list_from(&target, next).await?;
         // A later series of another writer may have removed this one, which is no loss.
         if names.iter().all(|name| name.number > 0) {
@@ -162,7 +163,8 @@ impl Backup<'_> {
         writer: &mut Writer,
     ) -> Result<OpenSeries, Failure> {
         self.note_waiting(S::PART);
-        let (context, target) = (self.context, self.open_target()?);
+        let context = self.context;
+        let target = self.open_target()?;
         let _turn = self.kind.take_turn(S::PART, self.target.id).await;
         let mut series = if let Some(series) = open.filter(|series| series.taken_ms <= round_time_ms()) {
             series

@@ -111,7 +111,8 @@ impl StoredContents {
     }
 
     pub(super) fn finish_inventory(&mut self, inventory: Inventory) {
-        let (known, history) = (std::mem::take(&mut self.listed), inventory.history);
+        let known = std::mem::take(&mut self.listed);
+        let history = inventory.history;
         let past_count = self.past.len();
         self.past
             .retain(|id, _| inventory.listed.get(id).is_some_and(Option::is_some));

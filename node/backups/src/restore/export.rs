@@ -85,7 +85,8 @@ pub async fn export(
         saved.header.target,
         source.data,
     )?;
-    let (rows, mut has_path) = (FjallStore::open(&source.data.join("tree"))?, false);
+    let rows = FjallStore::open(&source.data.join("tree"))?;
+    let mut has_path = false;
     let mut exporter = Exporter {
         options,
         progress: source.progress,
@@ -165,7 +166,8 @@ impl Exporter<'_> {
         own: Option<String>,
         top: Row,
     ) -> Result<(), Failure> {
-        let (path, mut place) = (self.options.path, self.options.directory.to_owned());
+        let path = self.options.path;
+        let mut place = self.options.directory.to_owned();
         for name in own.as_deref().into_iter().chain(path.names()) {
             if place != self.options.directory {
                 create_directory(&place)
@@ -173,7 +175,8 @@ impl Exporter<'_> {
             }
             place.push(name);
         }
-        let (mut entries, mut ranges) = (vec![(path.clone(), place, top)], Vec::new());
+        let mut entries = vec![(path.clone(), place, top)];
+        let mut ranges = Vec::new();
         loop {
             for (path, place, row) in entries.drain(..) {
                 match row {
@@ -273,7 +276,8 @@ impl Exporter<'_> {
 
     async fn download_queued(&mut self) {
         let queue = stream::iter(std::mem::take(&mut self.queue));
-        let (files, bytes) = (Cell::new(self.exported.files), Cell::new(self.exported.bytes));
+        let files = Cell::new(self.exported.files);
+        let bytes = Cell::new(self.exported.bytes);
         let progress = self.progress;
         let show = |more_bytes| {
             bytes.update(|bytes| bytes + more_bytes);

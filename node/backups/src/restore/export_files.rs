@@ -41,13 +41,15 @@ impl Download {
     /// Writes the file, and passes the length of each received piece to `note`.
     pub(super) async fn run(&self, note: &dyn Fn(u64)) -> Result<Written, Failure> {
         if let Ok(existing) = fs::symlink_metadata(&self.place) {
-            let (place, row) = (self.place.clone(), self.row.clone());
+            let place = self.place.clone();
+            let row = self.row.clone();
             if tokio::task::spawn_blocking(move || is_exported(&place, &row, &existing)).await?? {
                 return Ok(Written::Earlier);
             }
             return Err("something else has its name in the directory, and stays".into());
         }
-        let (mut builder, mut attempts) = (tempfile::Builder::new(), 1..ATTEMPTS_COUNT);
+        let mut builder = tempfile::Builder::new();
+        let mut attempts = 1..ATTEMPTS_COUNT;
         // With the same name, a repeated export removes what an interrupted one has left.
         let name = format!(
             ".filegrid-{}-{:x}.part",
@@ -66,7 +68,8 @@ impl Download {
                 received => break received.map(|()| file)?,
             }
         };
-        let (place, mtime) = (self.place.clone(), self.row.mtime);
+        let place = self.place.clone();
+        let mtime = self.row.mtime;
         let publish = move || {
             unfinished.as_file().set_modified(time_of(mtime))?;
             unfinished.as_file().sync_all()?;
@@ -83,7 +86,9 @@ impl Download {
         let found = in_time(target.store.get(location)).await?;
         let found = found.map_err(TargetError::from)?;
         let has_etag = etag.is_none() || found.meta.e_tag.as_deref().map(plain_etag) == etag.as_deref();
-        let (mut chunks, mut crc32, mut size) = (found.into_stream(), crc32fast::Hasher::new(), 0);
+        let mut chunks = found.into_stream();
+        let mut crc32 = crc32fast::Hasher::new();
+        let mut size = 0;
         while size <= self.row.size
             && let Some(chunk) = in_time(chunks.try_next()).await?.map_err(TargetError::from)?
         {
@@ -113,7 +118,9 @@ fn is_exported(place: &Path, row: &FileRow, existing: &fs::Metadata) -> io::Resu
     if !row.has_crc32() {
         return Ok(existing.mtime() == row.mtime.div_euclid(1000));
     }
-    let (mut file, mut crc32, mut buffer) = (File::open(place)?, crc32fast::Hasher::new(), vec![0; 1 << 16]);
+    let mut file = File::open(place)?;
+    let mut crc32 = crc32fast::Hasher::new();
+    let mut buffer = vec![0; 1 << 16];
     while let read @ 1.. = file.read(&mut buffer)? {
         crc32.update(buffer.get(..read).unwrap_or_default());
     }

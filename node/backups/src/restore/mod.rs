@@ -212,10 +212,8 @@ async fn restore_past(
     let newest = newest.ok_or_else(|| reader.describe_absence())?;
     let is_intact = reader.skipped.is_empty();
     let found = past::find(&mut reader, &newest, at_ms).await;
-    let (mut saved, fresh) = (
-        found.map_err(|error| format!("--at: {error}"))?,
-        NewData::create(data)?,
-    );
+    let mut saved = found.map_err(|error| format!("--at: {error}"))?;
+    let fresh = NewData::create(data)?;
     let filled = async {
         let mut disabled = past::prepare(&mut reader, &mut saved, newest, is_intact).await?;
         let (mut restored, manifest) =

@@ -33,7 +33,8 @@ pub(super) async fn find(
     let from_ms = kept_from_ms(reader, newest);
     let range = || {
         // The shown time must be one that is accepted.
-        let (from, last) = (show(from_ms + 999), show(newest.header.taken_ms));
+        let from = show(from_ms + 999);
+        let last = show(newest.header.taken_ms);
         let hint = match settings_of_source(newest).and_then(|settings| settings.keep_days) {
             Some(_) => "",
             None => "; to keep more from now on, run filegridctl protect with --keep-days",
@@ -112,7 +113,8 @@ async fn last_objects(
     state: &AssociationState,
     newest: &Registry,
 ) -> Result<BTreeMap<RowKey, Row>, Failure> {
-    let (key, created_at) = (state.association().key, state.association().created_at);
+    let key = state.association().key;
+    let created_at = state.association().created_at;
     let with_key = |row: Row| (row.key(), comparable(row));
     if let Some(present) = newest
         .association_state(key)
@@ -120,7 +122,8 @@ async fn last_objects(
     {
         return Ok(rows_of(present).map(with_key).collect());
     }
-    let (until_ms, skipped_count) = (reader.until_ms.take(), reader.skipped.len());
+    let until_ms = reader.until_ms.take();
+    let skipped_count = reader.skipped.len();
     let last = reader
         .read_prefix(Stream::Association(key), &prefix_of(key))
         .await?;

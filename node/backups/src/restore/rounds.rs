@@ -112,7 +112,8 @@ impl<'a> RoundReader<'a> {
 
     /// Returns the registry of each node, and the rounds of each that cannot be used.
     async fn read_registries(&mut self) -> Result<(Vec<SavedRegistry>, BTreeMap<u64, Vec<String>>), Failure> {
-        let (mut found, mut skipped) = (Vec::new(), BTreeMap::new());
+        let mut found = Vec::new();
+        let mut skipped = BTreeMap::new();
         self.skipped.clear();
         for stream in self.oldest.keys().copied().collect::<Vec<_>>() {
             let Stream::Registry(node) = stream else { continue };
@@ -279,7 +280,7 @@ impl SavedRegistry {
         )
     }
 
-    pub(super) fn has_node(&self, node: u64) -> bool {
+    fn has_node(&self, node: u64) -> bool {
         node == self.header.node || self.registry.is_taken_over(node) || self.registry.group(node).is_some()
     }
 

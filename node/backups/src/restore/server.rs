@@ -69,7 +69,8 @@ pub(super) async fn build(
     );
     std::fs::create_dir(&scratch)?;
     let listings = Listings::new(options, (&registry, secrets), header.target, &scratch)?;
-    let (mut restored, source) = (RestoredData::default(), header.target);
+    let mut restored = RestoredData::default();
+    let source = header.target;
     let targets = (listings.targets.as_ref(), secrets.as_ref());
     follow_source(options, targets, &mut registry, (source, stream), &mut restored).await?;
     let mut builder = ServerBuilder {

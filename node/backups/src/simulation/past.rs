@@ -63,7 +63,8 @@ async fn set_days(node: &Node, days: Option<i64>, since_ms: i64) {
         settings: Some(settings.to_string()),
         ..ResourceChange::default()
     };
-    let (association, id) = (AssociationId::NIL, TARGET);
+    let association = AssociationId::NIL;
+    let id = TARGET;
     node.submit(RegistryCommand::UpdateResource {
         association,
         id,
@@ -88,7 +89,8 @@ impl Past {
         for seconds in [70, 11, 11] {
             world.skip(seconds).await;
         }
-        let (from_ms, path) = (true_ms(), world.choose(&FILES));
+        let from_ms = true_ms();
+        let path = world.choose(&FILES);
         world.upload(node, path).await;
         self.note(node, from_ms);
         tokio::time::sleep(std::time::Duration::from_secs(15)).await;
@@ -199,7 +201,8 @@ impl Past {
         let possible = self.states[first.max(fresh)..]
             .iter()
             .take_while(|state| state.from_ms <= taken_ms);
-        let (lost_count, deleted) = (report.lost_files + report.lost_bin_files, deleted_contents(world));
+        let lost_count = report.lost_files + report.lost_bin_files;
+        let deleted = deleted_contents(world);
         let mut equal = possible.filter(|state| {
             let is_earlier_version = |path: &String| !path.starts_with('/') && report.earlier_versions > 0;
             let is_right = |(path, crc32)| state.files.get(path) == Some(crc32) || is_earlier_version(path);
@@ -236,10 +239,8 @@ fn deleted_contents(world: &Installation) -> BTreeSet<u32> {
 /// Lets the next start encrypt with a new secrets key. The file keeps the old one.
 fn replace_key(world: &mut Installation) {
     let path = world.data.secrets_key();
-    let (old, keys) = (
-        SecretBox::open(&path).unwrap(),
-        fs::read_to_string(&path).unwrap(),
-    );
+    let old = SecretBox::open(&path).unwrap();
+    let keys = fs::read_to_string(&path).unwrap();
     fs::write(&path, format!("{:064x}\n{keys}", world.random.next_u64())).unwrap();
     assert_ne!(SecretBox::open(&path).unwrap().key_id(), old.key_id());
 }
@@ -268,10 +269,8 @@ fn play(seed: u64, trace: Trace, prunes_early: bool) {
         let known = |crc32: &u32| !needed.contains(crc32);
         let left = Vec::from_iter(world.saved_contents().into_iter().filter(known));
         assert_eq!(left, [0; 0], "swept: contents");
-        let (state, rounds) = (
-            world.buckets.state(),
-            format!("{HOST}/.filegrid/state/{ASSOCIATION}"),
-        );
+        let state = world.buckets.state();
+        let rounds = format!("{HOST}/.filegrid/state/{ASSOCIATION}");
         let series = BTreeSet::from_iter(state.below(&rounds).filter_map(|(key, _)| key.split('/').next()));
         assert!(series.len() <= 2, "swept: {series:?}");
     });

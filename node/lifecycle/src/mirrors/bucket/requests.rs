@@ -254,7 +254,8 @@ impl Bucket {
     }
 
     async fn wait_for_round(&self) {
-        let (rounds, moment) = (self.context.rounds.get(), clock::monotonic());
+        let rounds = self.context.rounds.get();
+        let moment = clock::monotonic();
         while rounds.is_some_and(|rounds| !rounds.flush_for(&self.files, moment)) {
             tokio::time::sleep(crate::saved_rounds::ROUND_POLL).await;
         }
