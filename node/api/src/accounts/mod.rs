@@ -22,8 +22,8 @@ use filegrid_base::fair_queue::{Party, Slice};
 use filegrid_base::limits::PATH_MAX_BYTES;
 use filegrid_common::cluster_version::Level;
 use filegrid_common::registry::{
-    Access, Account, AccountChange, AccountLogins, Edit, FileRightsChange, Limits, LoginChange, NewAccount,
-    ObjectId, Registry, RegistryCommand, RestrictionsChange, Rights, Scopes,
+    Access, Account, AccountChange, AccountLogins, Edit, FileRights, FileRightsChange, Limits, LoginChange,
+    NewAccount, ObjectId, Registry, RegistryCommand, RestrictionsChange, Rights, Scopes,
 };
 use filegrid_http::exchange::Exchange;
 use filegrid_tree::{AssociationId, PathError, TreePath};
@@ -263,10 +263,7 @@ impl Api {
         refuse_redirection(&principal, (&account, &change), &is_empty)?;
         guards.pin(&principal, &account, &mut change);
         let access = change.access.unwrap_or(account.access);
-        let rights = account.file_rights.with(
-            &change.file_rights,
-            change.access.filter(|new| *new != account.access),
-        );
+        let rights = rights_after(&account, &change);
         let view = rights.view(access, change.chroot.as_ref().unwrap_or(&account.chroot))?;
         folders::refuse_opening(self, &principal, &account, &view)?;
         let command = RegistryCommand::UpdateAccount {
@@ -395,6 +392,12 @@ fn limit_to_caller(caller: &Principal, account: &mut NewAccount) -> Result<(), E
     )
 }
 
+/// Returns the rights that `account` has once `change` applies.
+fn rights_after(account: &Account, change: &AccountChange) -> FileRights {
+    let new_access = change.access.filter(|new| *new != account.access);
+    account.file_rights.with(&change.file_rights, new_access)
+}
+
 /// Works like [`limit_to_caller`] for a change that gives further rights, or that `is_opening`.
 fn check_new_rights(
     caller: &Principal,
@@ -406,10 +409,7 @@ fn check_new_rights(
         change.access.unwrap_or(account.access),
         change.chroot.as_ref().unwrap_or(&account.chroot).as_str(),
     );
-    let mut rights = account.file_rights.with(
-        &change.file_rights,
-        change.access.filter(|new| *new != account.access),
-    );
+    let mut rights = rights_after(account, change);
     if account.logins.identity.is_some()
         && change.file_rights != FileRightsChange::default()
         && rights != account.file_rights
