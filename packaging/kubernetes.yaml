@@ -147,6 +147,7 @@ spec:
             - { name: FILEGRID_SFTP_HOST_KEYS, value: /shared/ssh_host_ed25519_key }
             - { name: FILEGRID_TLS_CERTIFICATES, value: /tls/tls.crt }
             - { name: FILEGRID_TLS_KEYS, value: /tls/tls.key }
+            - { name: FILEGRID_SFTP_PUBLIC_PORT, value: "22" }
             - { name: FILEGRID_FTP, value: "off" }
             - { name: FILEGRID_FTPS, value: "off" }
           ports: [{ containerPort: 8443 }, { containerPort: 2222 }, { name: metrics, containerPort: 9100 }]

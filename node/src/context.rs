@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use filegrid_api::ServicePorts;
+use filegrid_api::{ApiSettings, ServicePorts};
 use filegrid_auth::{Login, RegistryCache, RegistryWriter, SecretBox};
 use filegrid_backups::Backups;
 use filegrid_base::local_groups::Hold;
@@ -19,7 +19,7 @@ use filegrid_jobs::JobThread;
 use filegrid_lifecycle::Lifecycle;
 use filegrid_net::ConnectionLimiter;
 use filegrid_net::tls::{NodeTls, Tls};
-use filegrid_oidc::ProviderClient;
+use filegrid_providers::{DirectoryClient, ProviderClient};
 use filegrid_store::Shared;
 use filegrid_store::disk::RealDisk;
 use filegrid_store::log::Position;
@@ -59,6 +59,10 @@ pub(crate) struct NodeContext {
     pub secrets: Arc<SecretBox>,
     /// Client of the providers of single sign-on.
     pub providers: Arc<ProviderClient>,
+    /// Client of LDAP directories.
+    pub directories: Arc<DirectoryClient>,
+    /// Requests that apply a role or a provider's rules.
+    pub running_edits: Arc<filegrid_api::RunningEdits>,
     /// Ports and host keys of the process, once it listens.
     pub ports: Arc<OnceLock<ServicePorts>>,
     /// Delivers events to webhooks.
@@ -112,6 +116,17 @@ pub(crate) struct NodeContext {
 }
 
 impl NodeContext {
+    /// Returns what the REST API and the operator's API need of the configuration.
+    pub(crate) fn api_settings(&self) -> ApiSettings {
+        ApiSettings {
+            external_url: self.config.external_url.clone(),
+            cors_origins: self.config.raw.cors_origins.clone(),
+            redirects: self.config.raw.redirect,
+            is_passive: self.config.is_passive,
+            ports: Arc::clone(&self.ports),
+        }
+    }
+
     /// Returns the services that run jobs.
     pub(crate) fn engines(&self) -> filegrid_api::Engines {
         filegrid_api::Engines {
@@ -120,6 +135,8 @@ impl NodeContext {
             lifecycle: Arc::clone(&self.lifecycle),
             backups: self.backups.clone(),
             providers: Arc::clone(&self.providers),
+            directories: Arc::clone(&self.directories),
+            running_edits: Arc::clone(&self.running_edits),
         }
     }
 }

@@ -153,30 +153,17 @@ impl Host {
         self.nodes.with_front(|front| front.announce());
     }
 
-    /// Returns the address at which a browser creates the administrator; `None` after the first start.
+    /// Returns the address at which a browser creates the administrator.
+    ///
+    /// `None` if there is an administrator. Also `None` with several associations, which may not need one.
     #[must_use]
     pub fn setup_url(&self) -> Option<String> {
-        let association = self.first.as_ref()?.keys.association;
-        let context = self
-            .nodes
-            .with_front(|front| std::sync::Arc::clone(&front.context))?;
-        let token = filegrid_api::setup_token(&context.registrar, association).ok()?;
-        let local = |scheme: &str, address: std::net::SocketAddr| match address.ip().is_unspecified() {
-            true => format!("{scheme}://localhost:{}", address.port()),
-            false => format!("{scheme}://{address}"),
-        };
-        // Another machine may send a password only with TLS.
-        let http = self
-            .addresses
-            .http
-            .filter(|http| http.ip().is_loopback() || self.addresses.https.is_none());
-        let own = http
-            .map(|http| local("http", http))
-            .or_else(|| Some(local("https", self.addresses.https?)));
-        Some(format!(
-            "{}/#setup={token}",
-            context.config.external_url.clone().or(own)?
-        ))
+        let context = self.nodes.with_front(|front| Arc::clone(&front.context))?;
+        let registry = context.registrar.current();
+        let mut keys = registry.associations().map(|state| state.association().key);
+        let only = keys.next().filter(|_| keys.next().is_none());
+        let association = self.first.as_ref().map(|first| first.keys.association).or(only)?;
+        filegrid_api::setup_url(&context.registrar, &context.api_settings(), association).ok()
     }
 
     /// Reloads the certificates, the only files that can change while the node runs.

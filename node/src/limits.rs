@@ -121,3 +121,7 @@ pub(crate) const FRONT_CONTACT_WAIT: Duration = Duration::from_millis(100);
 ///
 /// A large group takes longer than a failover may, but most clients give up after a minute.
 pub(crate) const SUCCESSION_HOLD_MAX: Duration = Duration::from_secs(45);
+/// Minutes between the starts of two rechecks of a directory.
+///
+/// A person who leaves is then closed within five.
+pub(crate) const RECHECK_MINUTES: u32 = 4;

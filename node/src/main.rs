@@ -42,8 +42,8 @@ fn serve(mut config: Config) -> Result<(), String> {
     cli::raise_open_files(&mut config);
     let mut manager = ServiceManager::start();
     let node = Host::start(config, cli::print_first)?;
-    cli::print_next_steps(&node);
     node.announce();
+    cli::print_next_steps(&node);
     manager.ready();
     while !signals.is_stopping() {
         if signals.take_reload() {

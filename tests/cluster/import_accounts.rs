@@ -366,3 +366,39 @@ fn the_wrong_file_is_no_successful_import() {
         assert!(message.contains(cause), "{message}");
     }
 }
+
+#[test]
+fn partners_come_from_a_spreadsheet_and_from_the_command_line() {
+    let place = Workplace::new();
+    let output = |arguments: &str| {
+        let output = place.run(arguments);
+        assert!(
+            output.status.success(),
+            "{}",
+            String::from_utf8_lossy(&output.stderr)
+        );
+        String::from_utf8(output.stdout).unwrap()
+    };
+    assert!(output("account create acme --role partner").contains("role partner in /partners/acme"));
+    let changed = output("account update acme --allow-sharing true");
+    assert!(
+        changed.contains("Role: partner\nDiffers from its role in: allowSharing"),
+        "{changed}"
+    );
+
+    place.write("partners.csv", "Username;Email\nacme;\nbeta;b@example.com\n");
+    let preview = output("import csv partners.csv --role partner --dry-run");
+    assert!(
+        preview.contains("would create beta: partner in /partners/beta") && preview.contains("skipped acme")
+    );
+    place.failure("account show beta");
+    output("import csv partners.csv --role partner");
+    assert!(output("account show beta").contains("Sharing: forbidden"));
+
+    place.write("faulty.csv", "username,email\ngamma,nowhere\n,a@example.com\n");
+    let message = place.failure("import csv faulty.csv --role partner");
+    assert!(
+        message.contains("\nline 2: Email") && message.contains("\nline 3: "),
+        "{message}"
+    );
+}

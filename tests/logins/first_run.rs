@@ -6,7 +6,7 @@ use serde_json::json;
 use super::{NAME, NONE, PASSWORD, as_operator, expect, token};
 
 fn start() -> (Server, String) {
-    let mut server = Server::start();
+    let server = Server::start();
     let token = server.setup_url().split_once("/#setup=").unwrap().1.to_owned();
     (server, token)
 }
@@ -55,4 +55,66 @@ fn simultaneous_requests_create_one_administrator() {
         expect(200, server.ask(&server.token, "GET", "/ftpaccounts/search", NONE))["total"],
         1
     );
+}
+
+/// Returns the token of a new setup address.
+fn new_token(server: &Server) -> String {
+    let issued = expect(200, as_operator(server, "POST", "/setup", NONE));
+    issued["url"]
+        .as_str()
+        .unwrap()
+        .split_once("/#setup=")
+        .unwrap()
+        .1
+        .to_owned()
+}
+
+#[test]
+fn the_operator_gets_a_new_address_until_an_administrator_exists() {
+    let (mut server, first) = start();
+    server.add_account("acme", PASSWORD, "/acme", "RW");
+    expect(204, as_operator(&server, "DELETE", "/accounts/1", NONE));
+    set_up(&server, &first, NAME, PASSWORD).is_problem(410);
+    server.kill_and_restart();
+    server.wait_for_log("`filegridctl setup` prints the address");
+    assert!(!server.log().contains("#setup="));
+
+    let setup = new_token(&server);
+    let request =
+        |company: &str| json!({"token": setup, "username": NAME, "password": PASSWORD, "company": company});
+    server
+        .ask("", "POST", "/apiaccess/setup", &request("a\nb"))
+        .is_problem(400);
+    expect(
+        201,
+        server.ask("", "POST", "/apiaccess/setup", &request("Example Freight")),
+    );
+    assert_eq!(
+        expect(200, as_operator(&server, "GET", "", NONE))["name"],
+        "Example Freight"
+    );
+    as_operator(&server, "POST", "/setup", NONE).is_problem(409);
+
+    expect(204, as_operator(&server, "DELETE", "/accounts/2", NONE));
+    set_up(&server, &setup, "bert", PASSWORD).is_problem(410);
+    expect(201, set_up(&server, &new_token(&server), "bert", PASSWORD));
+}
+
+#[test]
+fn the_login_page_gets_the_brand_of_its_association_only() {
+    let server = Server::start();
+    expect(
+        201,
+        server.ask(&server.token, "POST", "/brands", &json!({"name": "Acme"})),
+    );
+    let name = |query: &str| {
+        expect(
+            200,
+            server.ask("", "GET", &format!("/apiaccess/brand{query}"), NONE),
+        )["name"]
+            .take()
+    };
+    assert_eq!(name(""), "Acme");
+    assert_eq!(name(&format!("?association={}", server.keys()[0])), "Acme");
+    assert!(name("?association=nobody").is_null());
 }

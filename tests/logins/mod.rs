@@ -3,11 +3,13 @@
 mod certificates;
 mod configurations;
 mod control;
+mod directories;
 mod first_run;
 mod folders;
 mod folders_model;
 mod grant_starts;
 mod guards;
+mod import;
 mod invitations;
 mod management;
 mod owners;
@@ -17,6 +19,7 @@ mod providers;
 mod restricted_moves;
 mod restrictions;
 mod rights_model;
+mod roles;
 mod search;
 mod second_factor;
 mod self_service;
@@ -44,6 +47,30 @@ fn anna(server: &Server, fields: &Value) -> Value {
 fn as_operator(server: &Server, method: &str, path: &str, body: &Value) -> Response {
     let target = format!("/admin/associations/{}{path}", server.association());
     server.ask_admin(server.operator_token(), method, &target, body)
+}
+
+/// Sends a request such as `GET /roles` with a token, asserts its status, and returns its JSON.
+#[track_caller]
+fn send_as(server: &Server, token: &str, request: &str, body: &Value, status: u16) -> Value {
+    let (method, route) = request.split_once(' ').unwrap();
+    expect(status, server.ask(token, method, route, body))
+}
+
+/// Works like [`send_as`] for the first API user.
+#[track_caller]
+fn send(server: &Server, request: &str, body: &Value, status: u16) -> Value {
+    send_as(server, &server.token, request, body, status)
+}
+
+/// Returns the account with a name; null if there is none.
+fn account_named(server: &Server, name: &str) -> Value {
+    let all = send(server, "GET /ftpaccounts", NONE, 200);
+    let found = all
+        .as_array()
+        .unwrap()
+        .iter()
+        .find(|account| account["username"] == name);
+    found.cloned().unwrap_or_default()
 }
 
 fn log_in(server: &Server, password: &str, code: Option<&str>) -> Response {

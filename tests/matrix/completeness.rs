@@ -27,6 +27,9 @@ const WITHOUT_FILES: &str = "
     POST /apiaccess/reset
     POST /apiaccess/password
     POST /apiaccess/setup
+    GET /apiaccess/brand
+    POST /admin/associations/{key}/setup
+    POST /targets/host/check
     POST /providers/{id}/keep-accounts
     POST /ftpaccounts/id/{id}/invitation
     DELETE /ftpaccounts/id/{id}/invitation
@@ -46,6 +49,14 @@ const WITHOUT_FILES: &str = "
     GET /admin/associations/{key}/users/{access_key}/dependents
     POST /admin/associations/{key}/users/{access_key}/dependents
     POST /admin/associations/{key}/users/{access_key}/dependents/take-over
+    GET POST /roles
+    GET PATCH DELETE /roles/{name}
+    POST /roles/{name}/dependents
+    POST /ftpaccounts/import
+    GET /admin/associations/{key}/roles
+    POST /admin/associations/{key}/accounts/import
+    POST /providers/ldap/test
+    POST /providers/{id}/refresh
     GET POST /providers
     GET PATCH DELETE /providers/{id}
     GET POST /providers/{id}/dependents

@@ -57,9 +57,7 @@ def package(pattern):
 
 def warnings(log):
     """Returns the lines of a log that a person should look at."""
-    lines = re.findall(r".* (?:WARN|ERROR) .*", log)
-    # Test machines may allow few open files.
-    return [line for line in lines if "lowered connections_max" not in line]
+    return re.findall(r".* (?:WARN|ERROR) .*", log)
 
 
 class Network:

@@ -35,9 +35,10 @@ class CargoInstall(unittest.TestCase):
             node = self.enterContext(subprocess.Popen(command, cwd=directory, stdout=file, stderr=file))
         self.addCleanup(node.kill)
         # The first start prints these commands.
-        poll(lambda: "/api/download/single" in output.read_text())
-        upload, download = re.findall(r"^curl .*$", output.read_text(), re.MULTILINE)
-        run("bash", "-c", upload, cwd=directory)
-        self.assertEqual(run("bash", "-c", download, cwd=directory), Path("/etc/os-release").read_text())
+        poll(lambda: "#setup=" in output.read_text())
+        upload, url = re.search(r"(TOKEN=.*curl -sS (\S+)/api/upload.*?)\n", output.read_text(), re.DOTALL).groups()
+        download = f'curl -sS "{url}/api/download/single?path=/os-release" -H "Authorization: Bearer $TOKEN"'
+        printed = run("bash", "-c", f"{upload} >/dev/null\n{download}", cwd=directory)
+        self.assertEqual(printed, Path("/etc/os-release").read_text())
         node.terminate()
         self.assertEqual(node.wait(), 0)

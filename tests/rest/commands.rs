@@ -1,7 +1,9 @@
 //! Tests of `filegridctl` with a single process.
 
+use std::process::Command;
+
 use clap::Parser as _;
-use filegrid_harness::{Server, poll};
+use filegrid_harness::{Server, built_programs, poll, process};
 use filegridctl::cli::Cli;
 use serde_json::{Value, json};
 
@@ -232,4 +234,71 @@ fn nodes_accounts_and_lost_entries_are_listed() {
         let refused = operator.run(&["node", "drain", wrong]).unwrap_err();
         assert!(refused.contains(named), "{refused}");
     }
+}
+
+#[test]
+fn status_needs_no_token_beside_the_data_and_fails_with_a_job() {
+    let mut server = Server::start();
+    server.allow_log("cannot write a cluster backup to a storage target");
+    let home = tempfile::tempdir().unwrap();
+    std::os::unix::fs::symlink(server.data(), home.path().join("filegrid-data")).unwrap();
+    let ctl = |arguments: &[&str]| {
+        let mut command = Command::new(built_programs::directory().join("filegridctl"));
+        command.env(
+            "FILEGRIDCTL_ADMIN",
+            format!("127.0.0.1:{}", server.port_of("admin")),
+        );
+        let output = process::run(command.current_dir(home.path()).args(arguments));
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        (output.status.code().unwrap(), text)
+    };
+    let (code, text) = ctl(&["status"]);
+    assert!(
+        code == 0 && text.starts_with("Everything runs, but no backup"),
+        "{text}"
+    );
+    assert!(ctl(&["setup"]).1.contains("/#setup="));
+    for (command, advice) in [
+        (&["backup", "file"], "filegridctl protect"),
+        (&["group", "list"], "filegridctl status"),
+    ] {
+        let (code, text) = ctl(command);
+        assert!(
+            code == 1 && text.contains("needs a cluster") && text.contains(advice),
+            "{text}"
+        );
+    }
+
+    let check = |host| {
+        server
+            .ask(
+                &server.token,
+                "POST",
+                "/targets/host/check",
+                &json!({"host": host}),
+            )
+            .json()
+    };
+    assert_eq!(check("localhost")["isAllowed"], false);
+    let target = json!({
+        "name": "store", "kind": "s3", "endpoint": "http://127.0.0.1:9", "bucket": "files", "accessKeyId": "a",
+        "secretAccessKey": "b",
+    });
+    let id = server.ask(&server.token, "POST", "/targets", &target).json()["id"].take();
+    server.ask(
+        &server.token,
+        "POST",
+        &format!("/targets/{}/test", id.as_str().unwrap()),
+        &json!({}),
+    );
+    let (code, text) = ctl(&["status"]);
+    assert!(
+        code == 1 && text.contains("- target \"store\"") && text.contains("target_networks"),
+        "{text}"
+    );
+    let (code, text) = ctl(&["status", "--json"]);
+    assert!(
+        code == 1 && serde_json::from_str::<Value>(&text).unwrap()["must_act"] == true,
+        "{text}"
+    );
 }

@@ -92,6 +92,7 @@ pages! {
     providers: "providers.md",
     resumable_uploads: "resumable-uploads.md",
     retention: "retention.md",
+    roles: "roles.md",
     shares: "shares.md",
     steps: "steps.md",
     targets: "targets.md",
@@ -232,7 +233,7 @@ fn the_overview_tells_the_limits_of_the_code() {
 fn the_line_that_the_first_start_prints_uploads_a_file() {
     let server = Server::start();
     let printed = Command::new("bash")
-        .args(["-c", server.first_upload()])
+        .args(["-c", &server.first_upload()])
         .env("NO_PROXY", "127.0.0.1")
         .output()
         .unwrap();
@@ -242,6 +243,24 @@ fn the_line_that_the_first_start_prints_uploads_a_file() {
         "{printed:?}"
     );
     assert!(server.get("/os-release").body == std::fs::read("/etc/os-release").unwrap());
+}
+
+#[test]
+#[ignore = "needs curl, sftp"]
+fn the_transcript_of_the_readme_sends_a_file() {
+    let server = Server::start();
+    let mut transcript = examples("../../README.md").split_off(1);
+    // A person types the password, and accepts the host key.
+    let typing = "printf '#!/bin/sh\\necho secret-of-acme' > answer; chmod +x answer\n\
+                  export SSH_ASKPASS=$PWD/answer SSH_ASKPASS_REQUIRE=force";
+    transcript[0].script = format!("PASTED{typing}\n{}", transcript[0].script);
+    let options = "-F none -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null";
+    let sftp = format!("sftp {options} -P {}", server.port_of("sftp"));
+    run_on(
+        &server,
+        &transcript,
+        &[("sftp -P 2222", sftp), ("PASTED", server.first_upload())],
+    );
 }
 
 #[test]

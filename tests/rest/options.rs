@@ -33,14 +33,16 @@ fn commands(help: &str) -> impl Iterator<Item = (&str, &str)> {
         .skip_while(|line| *line != "Commands:")
         .skip(1)
         .take_while(|line| !line.is_empty())
+        .filter(|line| line.starts_with("  "))
         .map(|line| line.trim().split_once("  ").unwrap())
         .filter(|(name, _)| *name != "help")
 }
 
 /// Returns the table of a program's commands, with the links in the last column of the old table.
 fn table_of_commands(program: &Path, old_table: &str) -> String {
-    let row = |(name, summary): (&str, &str)| {
+    let row = |(name, _): (&str, &str)| {
         let own_help = help(program, &[name]);
+        let summary = own_help.lines().next().unwrap();
         let subcommands: Vec<_> = commands(&own_help)
             .map(|(name, _)| format!(" `{name}`"))
             .collect();
@@ -48,7 +50,7 @@ fn table_of_commands(program: &Path, old_table: &str) -> String {
         let start = format!("| `{name}`");
         let old_row = old_table.lines().find(|line| line.starts_with(&start));
         let links = old_row.and_then(|row| row.rsplit('|').nth(1)).unwrap_or(" ");
-        let (subcommands, summary) = (subcommands.join(","), summary.trim());
+        let (subcommands, summary) = (subcommands.join(","), summary.trim_end_matches('.'));
         format!("{start}{colon}{subcommands} | {summary}. |{links}|\n")
     };
     let rows: String = commands(&help(program, &[])).map(row).collect();

@@ -566,10 +566,10 @@ fn the_secret_of_a_link_is_not_logged() {
 }
 
 #[test]
-fn the_web_client_is_sent_to_browsers() {
+fn the_web_client_is_sent_to_any_program() {
     let server = Server::start();
-    server.request("", "GET", "/", &[], b"").is_problem(404);
-    let page = server.request("", "GET", "/", &[BROWSER], b"");
+    assert_eq!(server.request("", "HEAD", "/", &[], b"").status, 200);
+    let page = server.request("", "GET", "/", &[], b"");
     assert_eq!(page.status, 200);
     let policy = page.field("content-security-policy").unwrap();
     assert!(

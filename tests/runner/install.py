@@ -19,6 +19,7 @@ from needs import ROOT, TARGET, is_present, output_of, search_path
 REQUIREMENTS = ROOT / "tests/runner/requirements.txt"
 NPM_MANIFEST = ROOT / "tests/runner/package.json"
 CLAMAV_LIBRARY = "/usr/share/doc/libclamav12/copyright"
+SAMBA_SCHEMA = "/usr/share/samba/setup/provision.ldif"
 PROFTPD_TLS = str(TARGET / "debian/usr/lib/proftpd/mod_tls.so")
 
 # Debian packages for the system, by a program or a file that each contains. None of them starts a service.
@@ -39,6 +40,7 @@ SYSTEM = {
     "btrfs": "btrfs-progs",
     "chattr": "e2fsprogs",
     "fsfreeze": "util-linux",
+    "ldapmodify": "ldap-utils",
     "mkfs.btrfs": "btrfs-progs",
     "mkfs.exfat": "exfatprogs",
     "mkfs.ext4": "e2fsprogs",
@@ -47,6 +49,8 @@ SYSTEM = {
     "node": "nodejs",
     "pgrep": "procps",
     "php": "php-cli",
+    "samba": "samba-ad-dc",
+    SAMBA_SCHEMA: "samba-ad-provision",
     "sshd": "openssh-server",
     "strip": "binutils",
     "systemd-nspawn": "systemd-container",
@@ -55,6 +59,7 @@ SYSTEM = {
 # Debian packages for target/debian. Installed in the system, the servers among them would start as services.
 UNPACKED = {
     **{name: name for name in ["nginx", "pebble", "pure-ftpd", "rclone", "shellcheck", "umoci", "vsftpd"]},
+    "slapd": "slapd",
     "clamd": "clamav-daemon",
     "haproxy": "haproxy",
     "jsch": "libjsch-java",
@@ -89,6 +94,8 @@ IMPLIED = {
     "proftpd": [PROFTPD_TLS],
     # Without the version of Debian, PATH would lead the other tests to this one.
     "rclone-current": ["rclone"],
+    "samba": [SAMBA_SCHEMA],
+    "slapd": ["ldapmodify"],
     "sshd": ["ssh"],
 }
 
@@ -129,6 +136,12 @@ def install_in_system(packages: list[str]) -> None:
     if "openssh-server" in packages:
         # The tests start servers of their own. This file keeps the server of the system from opening port 22.
         run(*as_root("install", "-D", "/dev/null", "/etc/ssh/sshd_not_to_be_run"))
+    if "samba-ad-dc" in packages:
+        # Samba finds its modules only in the system. Masked units keep it from serving there.
+        run(*as_root("mkdir", "-p", "/etc/systemd/system"))
+        for unit in ["nmbd", "samba-ad-dc", "smbd", "winbind"]:
+            if not is_present(f"/lib/systemd/system/{unit}.service"):
+                run(*as_root("ln", "-sf", "/dev/null", f"/etc/systemd/system/{unit}.service"))
     command = ["env", "DEBIAN_FRONTEND=noninteractive", "apt-get", "install", "-yq", "--no-install-recommends"]
     run(*as_root(*command, *packages))
 
@@ -154,7 +167,7 @@ def unpack(packages: list[str]) -> None:
 
 def install_libraries(needs: set[str]) -> None:
     """Installs the libraries that unpacked servers lack. Their names differ between releases of Debian."""
-    for need in sorted(needs & {"haproxy", "proftpd", "pure-ftpd", "vsftpd"}):
+    for need in sorted(needs & {"haproxy", "proftpd", "pure-ftpd", "slapd", "vsftpd"}):
         program = shutil.which(need)
         if program and "not found" in (output_of("ldd", program) or ""):
             listed = output_of("apt-cache", "depends", UNPACKED[need]) or ""

@@ -381,7 +381,7 @@ fn groups_fail_over_in_both_directions_while_versions_are_mixed() {
 fn the_cluster_version_is_raised_only_after_the_upgrade() {
     let (old, new) = (&release_programs::below_own_level(), built_programs::directory());
     let directory = tempfile::tempdir().unwrap();
-    let (mut cluster, _, _) = create(directory.path(), ports::reserve(), old);
+    let (mut cluster, _, tokens) = create(directory.path(), ports::reserve(), old);
     let undrain = |cluster: &Cluster| poll(|| cluster.ctl(&["node", "undrain", &cluster.node_id(0)]).is_ok());
     undrain(&cluster);
 
@@ -417,8 +417,27 @@ fn the_cluster_version_is_raised_only_after_the_upgrade() {
     cluster.replace("node-2", new);
     cluster.wait_for_levels(["0.5", "0.6", "0.6", "0.6", "0.6", "0.6"]);
 
-    // Until the version is raised, each process can be rolled back.
+    // Until the version is raised, each process can be rolled back. A built-in role only supplies values meanwhile.
+    let url = format!("http://127.0.0.1:{}/ftpaccounts", cluster.port + 21);
+    let request = json!({"Username": "acme", "Password": PASSWORD, "Role": "partner"}).to_string();
+    let partner = || {
+        let accounts: Value = serde_json::from_str(&curl(&[&url, "-H", &tokens[1]])).unwrap_or_default();
+        let mut accounts = accounts.as_array().into_iter().flatten();
+        accounts.find(|account| account["username"] == "acme").cloned()
+    };
+    poll(|| {
+        curl(&[&format!("{url}/create"), "-H", &tokens[1], "--json", &request]);
+        partner().is_some()
+    });
+    let created = partner().unwrap();
+    assert!(
+        created["role"].is_null() && created["allowSharing"] == false,
+        "{created}"
+    );
     cluster.replace("node-2", old);
+    let address = ("127.0.0.1", cluster.port + 21);
+    poll(|| TcpStream::connect(address).is_ok() && partner().is_some());
+    assert_eq!(partner().unwrap()["folders"], created["folders"]);
     cluster.refuses_to_raise(&format!("node {} ", cluster.node_id(1)));
     cluster.replace_member(3, old);
     cluster.wait_for_levels(["0.5", "0.6", "0.6", "0.5", "0.6", "0.5"]);

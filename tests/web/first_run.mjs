@@ -6,7 +6,7 @@ import assert from "node:assert";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { PHONE, checkState, openWindow, press, send, withBrowser } from "./browser.mjs";
+import { PHONE, checkState, logIn, openWindow, press, send, withBrowser } from "./browser.mjs";
 import { Customer, PASSWORD, goTo, heading, until, url } from "./files_customer.mjs";
 import { sftp } from "./login_clients.mjs";
 import { Administrator } from "./manage_steps.mjs";
@@ -42,13 +42,56 @@ async function createAdministrator(admin) {
   });
   // Opening the address is one more.
   assert.equal(count + 1, 5);
-  await admin.sees("This needs a mail server.");
+  await admin.sees("This needs a mail server. Add the settings");
+  const backup = page.getByRole("link", { name: "Set up a backup in the console" });
+  assert.equal(await backup.getAttribute("href"), process.argv[3]);
   await admin.check("overview of a new installation");
+}
+
+async function assertButtonsInView({ page, dialog }) {
+  const size = page.viewportSize();
+  await page.setViewportSize({ ...size, height: 400 });
+  await dialog.evaluate((one) => one.scrollTo(0, 0));
+  const { y, height } = await dialog.getByRole("button", { name: "Create", exact: true }).boundingBox();
+  assert(y + height <= 400, `the button ends at ${y + height}`);
+  await page.setViewportSize(size);
+}
+
+/** A partner sees the company before the login, and reaches a file in a folder with a few keys. */
+async function visitAsPartner(browser, card) {
+  const page = await openWindow(browser);
+  await page.goto(url);
+  await heading(page, "Log in to Acme");
+  await checkState(page, "login with a brand");
+  await logIn(page, card.Login, card.Password);
+  await page.getByText(/^\S+ \S+ used$/).waitFor();
+  await page.getByRole("row", { name: /out/ }).waitFor();
+  for (const key of ["ArrowDown", "ArrowDown", "Enter"]) await page.keyboard.press(key);
+  await heading(page, "out");
+  await page.getByRole("row", { name: /prices/ }).waitFor();
+  await until(() => page.evaluate(() => document.activeElement.role), "grid");
+  await page.getByRole("button", { name: "Skip the navigation" }).focus();
+  await checkState(page, "button that skips the navigation");
+  await page.keyboard.press("Enter");
+  assert.match(await page.evaluate(() => document.activeElement.textContent), /^prices/);
+}
+
+async function warnsOfPrivateTarget(admin) {
+  await admin.open("Targets");
+  await press(admin.page, "New target");
+  await admin.fill({ Name: "NAS", Host: "10.1.2.3", Login: "nas", Password: PASSWORD });
+  await press(admin.dialog, "Create");
+  await admin.sees("setting target_networks");
+  await admin.check("warning of a private address");
+  await admin.answer("may not connect to 10.1.2.3", "Cancel");
+  await admin.sees("Nothing was saved.");
+  await admin.answer("New target", "Cancel");
 }
 
 async function addPartner(admin) {
   await admin.page.getByRole("link", { name: "Add a partner" }).click();
   await admin.fill({ Name: "shop" });
+  await assertButtonsInView(admin);
   await press(admin.dialog, "Create");
   return admin.takeValues("Connection details of shop");
 }
@@ -56,7 +99,7 @@ async function addPartner(admin) {
 async function cancelFlow(admin, port) {
   const { page } = admin;
   await admin.open("Flows");
-  const places = { "What it does": "Send: to the server of a partner", "From folder": "/shop/in", "To folder": "/" };
+  const places = { "What it does": "Send: to the server of a partner", "From folder": "/partners/shop/in", "To folder": "/" };
   await press(page, "New flow");
   await admin.fill({ ...places, Host: `127.0.0.1:${port}`, Login: "nobody", Password: PASSWORD });
   // This hint arrives late, and could move the button away in the middle of a click.
@@ -77,7 +120,7 @@ async function createFlow(admin, bank, port) {
     await press(admin.page, "New flow");
     await admin.fill({
       "What it does": "Send: to the server of a partner",
-      "From folder": "/shop/in",
+      "From folder": "/partners/shop/in",
       "To folder": "/payments",
       Host: `127.0.0.1:${port}`,
       Login: `anna@${bank.key}`,
@@ -92,7 +135,7 @@ async function createFlow(admin, bank, port) {
     await admin.check("question about existing files");
     assert.deepEqual(await bank.files(), []);
     await admin.answer("existing file", "Send them");
-    await admin.page.getByRole("list", { name: "Way of a file" }).waitFor();
+    await admin.page.getByRole("list", { name: "Processing steps" }).waitFor();
   });
   console.log(`a flow with a new target and key takes ${count} actions`);
   assert(count >= 10 && count <= 14, `${count} actions`);
@@ -110,12 +153,13 @@ await withBrowser(async (browser) => {
   const { isSuccess, output } = await sftp(target, { password: card.Password }, "put pay.xml in/");
   assert(isSuccess, output);
 
+  await warnsOfPrivateTarget(admin);
   await cancelFlow(admin, target.port);
   const bank = await Customer.create(browser);
   await createFlow(admin, bank, (await send("GET", `${url}/me`, bank.token)).connection.sftpPort);
   await until(async () => (await bank.files()).map(({ path }) => path), ["/payments/pay.xml.pgp"]);
-  await admin.soon(admin.seesRow("/shop/in/pay.xml", "pay.xml.pgp"));
-  for (const proposed of ["/done/shop/in", "Deliver every version", "Add a number"]) await admin.sees(proposed);
+  await admin.soon(admin.seesRow("/partners/shop/in/pay.xml", "pay.xml.pgp"));
+  for (const proposed of ["/done/partners/shop/in", "Deliver every version", "Add a number"]) await admin.sees(proposed);
   await admin.check("flow with a finished job");
   await goTo(page, "Overview");
   await admin.soon(admin.seesRow("shop"));
@@ -125,10 +169,15 @@ await withBrowser(async (browser) => {
   assert(!(await sftp(target, { password: card.Password }, "put pay.xml out/pay.xml")).isSuccess);
   rmSync(directory, { recursive: true });
   await admin.open("History");
-  await admin.soon(admin.seesRow("/shop/out/pay.xml"));
+  await admin.soon(admin.seesRow("/partners/shop/out/pay.xml"));
   await admin.open("Overview");
-  await admin.sees("/shop/out/pay.xml was refused");
+  await admin.sees("/partners/shop/out/pay.xml was refused");
   await admin.check("overview with a refused upload");
+
+  const { token } = await send("POST", `${url}/apiaccess/login`, "", { username: "anna", password: PASSWORD });
+  const upload = { method: "PUT", headers: { Authorization: `Bearer ${token}` }, body: "1" };
+  assert((await fetch(`${url}/dav/partners/shop/out/prices.csv`, upload)).ok);
+  await visitAsPartner(browser, card);
 
   const phone = await openWindow(browser, PHONE);
   await phone.goto(address);

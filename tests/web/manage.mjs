@@ -12,6 +12,7 @@ import { storeInBucket } from "./manage_bucket.mjs";
 import { decideFailedJobs, decideUncertainJob, setUpExchange } from "./manage_exchange.mjs";
 import { FILES, managePeople } from "./manage_people.mjs";
 import { FILES as PARTNER_FILES, changeRights } from "./manage_rights.mjs";
+import { manageRoles } from "./manage_roles.mjs";
 import { Administrator } from "./manage_steps.mjs";
 
 /** The API user has a phone in dark mode, so that each page is also checked that way. */
@@ -91,6 +92,7 @@ const GROUPS = {
   "automation-by-keys": [AUTOMATED_FILES, API_USER, automate],
   bucket: [{ "/orders/a.csv": 20 }, {}, storeInBucket],
   rights: [PARTNER_FILES, {}, changeRights],
+  roles: [{}, {}, manageRoles],
   exchange: [{}, {}, setUpExchange, decideFailedJobs, decideUncertainJob, (_, browser) => pagesFollowScopes(browser)],
 };
 

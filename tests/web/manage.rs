@@ -3,6 +3,7 @@
 use std::process::Command;
 
 use filegrid_harness::Server;
+use filegrid_harness::directory::{PERSON_PASSWORD, Slapd};
 use filegrid_harness::process::{assert_success, run};
 
 use super::{script, url};
@@ -65,4 +66,23 @@ fn the_pages_limit_a_partner_and_ask_before_rights_are_lost() {
 fn one_form_stores_a_folder_in_a_bucket() {
     let (mut node, store) = (script("manage.mjs"), TargetServer::minio());
     check_with(node.env("TARGET", store.target.to_string()), "bucket", "mirror");
+}
+
+#[test]
+#[ignore = "needs node, chromium-headless-shell, slapd, npm:playwright-core, npm:axe-core"]
+fn the_pages_import_partners_edit_their_role_and_add_a_directory() {
+    let slapd = Slapd::start();
+    slapd.add_people(&["dora"]);
+    slapd.add_group("staff", &[Slapd::person("dora")]);
+    let server = slapd.start_node(&[]);
+    let mut node = script("manage.mjs");
+    node.env("DIRECTORY", slapd.provider(&serde_json::Value::Null).to_string());
+    node.env("PERSON_PASSWORD", PERSON_PASSWORD);
+    node.args([
+        &url(&server, "http"),
+        &url(&server, "admin"),
+        server.operator_token(),
+        "roles",
+    ]);
+    assert_success(&run(&mut node));
 }

@@ -14,7 +14,7 @@ const ORDER = "id;sum\n1;99\n";
 export async function setUpExchange(admin) {
   const { page, customer } = admin;
   await admin.open("Accounts");
-  await admin.submit("New account", { Name: "acme" });
+  await admin.submit("New account", { Name: "acme", Folder: "/acme" });
   const card = await admin.takeValues("Connection details of acme");
 
   await admin.open("Flows");

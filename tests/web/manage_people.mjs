@@ -28,7 +28,7 @@ async function manageAccounts(admin) {
   await admin.open("Accounts");
   await admin.submit("New account", { Name: "anna" }, "form of an account");
   await admin.sees("Another account has this name.");
-  await admin.fill({ Name: "acme", Description: HOSTILE });
+  await admin.fill({ Name: "acme", Folder: "/acme", Description: HOSTILE });
   await press(page, "Create");
   await press(page, "Copy all");
   await page.mouse.click(2, 2);
@@ -78,7 +78,7 @@ async function invitePartner(admin) {
   await admin.open("Accounts");
   const role = "Partner: sends to “in”, fetches from “out”";
   await press(page, "New account");
-  await admin.fill({ Role: role, Name: "beta", "Send an invitation instead": true, "Folders and single rights": true });
+  await admin.fill({ Role: role, Name: "beta", "Send an invitation instead": true, "Folders and custom rights": true });
   await press(page, "Add a folder");
   await admin.fill({ "Name for the account": "invoices", "Shared directory (optional)": "/other" });
   await admin.fill({ "Sharing and bin": true });
@@ -87,7 +87,7 @@ async function invitePartner(admin) {
   await press(page, "Create");
   const { Link: link } = await admin.takeValues("Link for a new password", "link of an invitation");
   const { Login: login } = await admin.takeValues("Connection details of beta");
-  await admin.seesRow("beta", "Read only, 3 folders");
+  await admin.seesRow("beta", "Partner, 2 exceptions");
 
   const partner = await openWindow(page.context().browser());
   await partner.goto(url + new URL(link).hash);
@@ -210,7 +210,7 @@ async function setBrand(admin) {
 
 async function addProvider(admin) {
   const { page } = admin;
-  await admin.open("Single sign-on");
+  await admin.open("SSO and LDAP");
   await press(page, "New provider");
   await admin.fill({ Name: HOSTILE, "Issuer URL": "nowhere", "Client ID": "files", Group: "*" });
   await press(page, "Add a rule");
@@ -223,7 +223,7 @@ async function addProvider(admin) {
   await admin.fill({ "Issuer URL": url });
   await press(page, "Create");
   await admin.sees("it: Read and write, /, administrator*: Read and write, /home/{name}");
-  await admin.sees("The operator must first set external_url");
+  await admin.sees("The server first needs the setting external_url");
   await admin.check("details of a provider");
 }
 

@@ -10,7 +10,8 @@ async function addPartner(admin) {
   const { page } = admin;
   await admin.open("Accounts");
   await press(page, "New account");
-  await admin.fill({ Role: "Partner: sends to “in”, fetches from “out”", Name: "beta", Password: PASSWORD });
+  await admin.fill({ Role: "Partner: sends to “in”, fetches from “out”", Name: "beta", Folder: "/beta" });
+  await admin.fill({ Password: PASSWORD });
   await admin.fill({ "End date, protocols": true, "Never these file names": "*.exe, *.bat" });
   await admin.sees("is one pattern, not a list");
   await admin.fill({ "Never these file names": ".exe" });

@@ -11,7 +11,7 @@ use super::{script, url};
 #[test]
 #[ignore = "needs node, chromium-headless-shell, sftp, npm:playwright-core, npm:axe-core"]
 fn a_few_actions_lead_from_the_first_start_to_an_encrypted_delivery() {
-    let mut server = Server::start_with(&[("target_networks", "127.0.0.0/8")]);
+    let server = Server::start_with(&[("target_networks", "127.0.0.0/8")]);
     let mut node = script("first_run.mjs");
     node.args([
         &url(&server, "http"),

@@ -28,6 +28,9 @@ struct AccountInfo {
     has_key: bool,
     description: String,
     enabled: bool,
+    #[serde(default)]
+    closed_by_provider: bool,
+    provider: Option<String>,
     #[serde(flatten)]
     limits: LimitsInfo,
     #[serde(flatten)]
@@ -111,6 +114,14 @@ pub(crate) struct RestrictionOptions {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) strict_names: Option<bool>,
+    /// "false" forbids share links and signed links.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    allow_sharing: Option<bool>,
+    /// "false" forbids removing files from the bin.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    allow_purging: Option<bool>,
     /// Rights on the root in place of those of --access, separated by commas: list, download, upload,
     /// mkdir, overwrite, delete and rename. "" gives none.
     #[arg(long, value_name = "NAMES", value_parser = rights)]
@@ -199,6 +210,10 @@ struct RestrictionsInfo {
     folders: Vec<Folder>,
     email: String,
     last_login_at: Option<i64>,
+    role: String,
+    overrides: Vec<String>,
+    allow_sharing: Option<bool>,
+    allow_purging: Option<bool>,
 }
 
 impl RestrictionsInfo {
@@ -209,7 +224,19 @@ impl RestrictionsInfo {
         } else {
             ""
         };
+        let refusal = |is_allowed| {
+            if is_allowed == Some(false) {
+                "forbidden"
+            } else {
+                ""
+            }
+            .to_owned()
+        };
         let all = [
+            ("Role", self.role.clone()),
+            ("Differs from its role in", self.overrides.join(", ")),
+            ("Sharing", refusal(self.allow_sharing)),
+            ("Purging", refusal(self.allow_purging)),
             ("Expires at", self.expires_at.clone()),
             ("Protocols", self.protocols.join(", ")),
             ("Allowed names", self.allowed_names.join(", ")),
@@ -256,6 +283,9 @@ pub struct AccountValues {
     /// Name for logins.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub username: Option<String>,
+    /// Name of the role. An empty one removes it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub role: Option<String>,
     /// Permission on files.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub access_rights: Option<Access>,
@@ -396,12 +426,7 @@ impl AdminClient {
 ///
 /// Message with the permissions.
 pub fn access(text: &str) -> Result<Access, String> {
-    match text {
-        "RO" => Ok(Access::ReadOnly),
-        "RW" => Ok(Access::ReadWrite),
-        "WO" => Ok(Access::WriteOnly),
-        _ => Err("expected RO, RW or WO".to_owned()),
-    }
+    text.parse().map_err(|_| "expected RO, RW or WO".to_owned())
 }
 
 /// Reads a password from standard input. It ends at the line break.
@@ -452,17 +477,26 @@ fn account_output(mut account: Value, generated: Option<String>) -> Result<Comma
 
 fn account_line(account: &AccountInfo) -> String {
     let authentication = match (account.has_password, account.has_key) {
+        _ if account.provider.is_some() => "its provider",
         (true, true) => "password or key",
         (true, false) => "password",
         (false, _) => "key",
     };
+    let rights = match account.restrictions.role.as_str() {
+        "" => account.access_rights.clone(),
+        role => format!("role {role}"),
+    };
+    let colon = if account.description.is_empty() { "" } else { ": " };
     format!(
-        "{} {} {}, login {}, {} in {}, authentication by {authentication}{}: {}\n",
+        "{} {} {}, login {}, {rights} in {}, authentication by {authentication}{}{colon}{}\n",
         account.id,
         account.username,
-        if account.enabled { "enabled" } else { "disabled" },
+        match (account.enabled, account.closed_by_provider) {
+            (false, _) => "disabled",
+            (true, true) => "closed by its provider",
+            (true, false) => "enabled",
+        },
         account.login,
-        account.access_rights,
         account.chroot,
         account.limits.size(),
         account.description

@@ -203,6 +203,42 @@ impl AdminClient {
         node.send_json(request.timeout_global(Some(timeout)).build(), object)
     }
 
+    /// Sends a file, and returns the JSON of the response. A refusal lists all faulty lines.
+    pub(crate) fn post_file(
+        &self,
+        path: &str,
+        media_type: &str,
+        bytes: &[u8],
+        timeout: Duration,
+    ) -> Result<Value, String> {
+        #[derive(Deserialize)]
+        struct LineFault {
+            line: usize,
+            detail: String,
+        }
+        let node = self.node()?;
+        let request = node.agent.post(node.url(path)).config();
+        let request = node.authorize(request.timeout_global(Some(timeout)).build());
+        let response = node.receive(
+            request.content_type(media_type).send(bytes),
+            "send the file again",
+        )?;
+        let problem: Value = serde_json::from_str(&response.1).unwrap_or_default();
+        match problem.get("errors").map(read::<Vec<LineFault>>) {
+            Some(Ok(faults)) if faults.len() > 1 => {
+                let lines = faults
+                    .iter()
+                    .map(|LineFault { line, detail }| format!("\nline {line}: {detail}"));
+                Err(format!(
+                    "the file has {} faults{}",
+                    faults.len(),
+                    lines.collect::<String>()
+                ))
+            }
+            _ => result_of(response),
+        }
+    }
+
     /// Sends new values of an object, and returns the JSON of the response.
     pub(crate) fn update(&self, path: &str, change: &Value) -> Result<Value, String> {
         let node = self.node()?;

@@ -131,6 +131,17 @@ impl AdminClient {
         choose(&self.request_associations()?, named)
     }
 
+    /// Shows the address that creates the first administrator.
+    pub(crate) fn issue_setup_url(&self, named: Option<&str>) -> Result<CommandOutput, String> {
+        let issued = self.post(&format!(
+            "/admin/associations/{}/setup",
+            self.association_key(named)?
+        ))?;
+        let url = crate::history::text_at(&issued, "/url");
+        let text = format!("Open this address in a browser to create the administrator: {url}\n");
+        Ok(CommandOutput::new(text, issued))
+    }
+
     fn request_associations(&self) -> Result<Vec<AssociationInfo>, String> {
         let all = self.list(&format!("/admin/associations?{PAGES}"))?;
         all.iter().map(read).collect()

@@ -1,9 +1,11 @@
 //! Commands and options of `filegridctl`.
 
 mod account;
+mod api_user;
 mod association;
 mod bin;
 mod group;
+mod help;
 mod history;
 mod import;
 mod limits;
@@ -13,6 +15,7 @@ mod node;
 mod overview;
 mod rebalance;
 mod secrets_key;
+mod status;
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -22,11 +25,11 @@ use clap::{Args, Parser, Subcommand};
 use filegrid_common::authority_directory::AuthorityDirectory;
 use filegrid_common::config_loader::variables;
 use filegrid_common::credentials;
-use filegrid_common::registry::{Scopes, UserChange};
 use filegrid_common::threads::new_runtime;
 use uuid::Uuid;
 
 use self::account::Account;
+use self::api_user::ApiUser;
 use self::association::Association;
 use self::bin::Bin;
 use self::group::{ClusterSetting, Group};
@@ -44,15 +47,13 @@ use crate::nodes::parse_node;
 use crate::output::CommandOutput;
 use crate::protection::ProtectOptions;
 use crate::transfer::{PullOptions, PushOptions};
-use crate::{backup, init, settings, user};
+use crate::{backup, init, settings};
 
-/// Manages a filegrid node or cluster.
+/// Manages a filegrid server or cluster.
 ///
-/// The commands cluster, group, backup and fsck connect to the members of the metadata cluster, with an operator's
-/// certificate. All others that need a server use the operator's API of a node. Set its address in admin
-/// (FILEGRIDCTL_ADMIN), by default 127.0.0.1:8081, and the operator's token in operator_token
-/// (FILEGRIDCTL_OPERATOR_TOKEN). Without the token or the node, association, api-user, node, lost and account list
-/// use the certificate too.
+/// On the machine of a server, it needs no settings. For an installed server, run it as root. For one that runs from
+/// the source, run it in the directory where you have started that server. On another machine, set FILEGRIDCTL_ADMIN to
+/// the address of the operator's API, by default 127.0.0.1:8081, and FILEGRIDCTL_OPERATOR_TOKEN to the token.
 #[derive(Debug, Parser)]
 #[command(name = "filegridctl", version)]
 pub struct Cli {
@@ -69,10 +70,15 @@ pub struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Topic {
-    /// Manage the metadata cluster.
+    /// Show whether all is well: nodes, disks, copies, backups, jobs and alarms.
+    /// Exits with 1 if somebody must act.
+    Status,
+    /// Print the address at which a browser creates the first administrator.
+    Setup(AssociationArg),
+    /// Manage the metadata cluster. Only `version` and `raise-version` also work on a single server.
     #[command(subcommand)]
     Cluster(Cluster),
-    /// Manage the storage nodes.
+    /// List, drain and remove storage nodes.
     #[command(subcommand)]
     Node(Node),
     /// Manage the groups: the data of each node, with its copies on others.
@@ -91,17 +97,18 @@ enum Topic {
     ///
     /// Stop that server first. All flows here are disabled, because it may have delivered their files.
     Reclaim,
-    /// Write the state of the cluster to a file: accounts, tree and positions of the nodes.
+    /// Write the metadata of a cluster to a file. It contains accounts and the tree, but no file contents.
     Backup {
         /// New file; an existing one is not replaced.
         file: PathBuf,
     },
-    /// Verify that a backup is complete and undamaged.
+    /// Verify that a file of `backup` is complete and undamaged.
     Verify {
         /// Backup file.
         file: PathBuf,
     },
-    /// Create the data of a member from a backup, to start a new cluster after the loss of the old one.
+    /// Create the data of a member from a file of `backup`.
+    /// To restore from a bucket, use `filegrid restore`.
     Restore {
         /// Backup file.
         file: PathBuf,
@@ -192,57 +199,7 @@ enum Topic {
     Operator(NamedOperator),
 }
 
-#[derive(Debug, Subcommand)]
-enum ApiUser {
-    /// Create an API user and print its keys. The secret is not shown again.
-    Create {
-        #[command(flatten)]
-        association: AssociationOrKey,
-        /// Scopes of the user, such as "file.read file.list"; "all" means all but edge.
-        #[arg(long, value_parser = user::scopes)]
-        scopes: Scopes,
-        /// Root directory; the user sees nothing outside it.
-        #[arg(long, default_value = "/")]
-        root: String,
-        /// Description for operators.
-        #[arg(long, default_value = "")]
-        description: String,
-    },
-    /// List the API users of an association.
-    List(AssociationOrKey),
-    /// Change the scopes, root directory or description of an API user.
-    Update {
-        #[command(flatten)]
-        user: User,
-        /// Scopes of the user, such as "file.read file.list"; "all" means all but edge.
-        #[arg(long, value_parser = user::scopes)]
-        scopes: Option<Scopes>,
-        /// Root directory; the user sees nothing outside it.
-        #[arg(long)]
-        root: Option<String>,
-        /// Description for operators.
-        #[arg(long)]
-        description: Option<String>,
-    },
-    /// Enable an API user.
-    Enable(User),
-    /// Disable an API user: its tokens end within a second.
-    Disable(User),
-    /// Delete an API user.
-    Delete(User),
-    /// Create and print a new secret for an API user. The old secret and its tokens end within a second.
-    Rotate(User),
-}
-
 // Doc comments on these structs would replace the help texts of the commands.
-
-#[derive(Debug, Args)]
-struct User {
-    /// Key, handle or name of the association.
-    association: String,
-    /// AccessKey.
-    access_key: String,
-}
 
 #[derive(Debug, Args)]
 struct AssociationArg {
@@ -429,6 +386,8 @@ impl Cli {
     pub fn run(&self) -> Result<CommandOutput, String> {
         let node_or_members = || AdminClient::of_node_or_members(self.config.as_deref());
         match &self.topic {
+            Topic::Status => status::show(&self.admin_client()?),
+            Topic::Setup(association) => self.admin_client()?.issue_setup_url(association.name()),
             Topic::Cluster(command) => self.cluster(command),
             Topic::Backup { file } => self.with_client(async |operator| operator.backup(file).await),
             Topic::Protect(options) => options.run(&self.admin_client()?),
@@ -447,7 +406,7 @@ impl Cli {
             Topic::ConfirmClock => self.admin_client()?.confirm_clock(),
             Topic::ConfirmRegistry => self.admin_client()?.confirm_registry(),
             Topic::Association(command) => association::run(self, &node_or_members()?, command),
-            Topic::ApiUser(command) => api_user(&node_or_members()?, command),
+            Topic::ApiUser(command) => api_user::run(&node_or_members()?, command),
             Topic::Account(command) => command.run(&node_or_members()?),
             Topic::Bin(command) => command.run(&self.admin_client()?),
             Topic::Apply(options) => options.run(self.config.as_deref()),
@@ -529,47 +488,18 @@ impl Cli {
         &self,
         request: impl AsyncFnOnce(&OperatorClient) -> Result<T, String>,
     ) -> Result<T, String> {
+        if !settings::has_credentials(self.config.as_deref(), variables())? {
+            let instead = match self.topic {
+                Topic::Backup { .. } => "`filegridctl protect` backs it up to a bucket",
+                _ => "`filegridctl status` shows its state",
+            };
+            return Err(format!(
+                "this command needs a cluster. If you have a single server, {instead}. In a cluster, pass the \
+                 operator's --config, which sets tls_authority, tls_certificate and tls_key, or secret_file"
+            ));
+        }
         let settings = settings::load(self.config.as_deref(), variables())?;
         new_runtime()?.block_on(async { request(&OperatorClient::connect(settings).await).await })
-    }
-}
-
-fn api_user(client: &AdminClient, command: &ApiUser) -> Result<CommandOutput, String> {
-    let key = |of: &User| client.association_key(Some(&of.association));
-    let update = |of: &User, change| client.update_user(key(of)?, &of.access_key, change);
-    let enabled = |enabled| UserChange {
-        enabled: Some(enabled),
-        ..UserChange::default()
-    };
-    match command {
-        ApiUser::Create {
-            association,
-            scopes,
-            root,
-            description,
-        } => {
-            let association = client.association_key(association.name())?;
-            client.create_user(association, *scopes, root, description)
-        }
-        ApiUser::List(association) => client.list_users(client.association_key(association.name())?),
-        ApiUser::Update {
-            user,
-            scopes,
-            root,
-            description,
-        } => {
-            let change = UserChange {
-                scopes: *scopes,
-                root: root.clone(),
-                description: description.clone(),
-                ..UserChange::default()
-            };
-            update(user, change)
-        }
-        ApiUser::Enable(user) => update(user, enabled(true)),
-        ApiUser::Disable(user) => update(user, enabled(false)),
-        ApiUser::Delete(user) => client.delete_user(key(user)?, &user.access_key),
-        ApiUser::Rotate(user) => client.rotate_user(key(user)?, &user.access_key),
     }
 }
 

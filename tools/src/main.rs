@@ -5,7 +5,6 @@
 use std::io::{self, Write as _};
 use std::process::ExitCode;
 
-use clap::Parser;
 use filegrid_common::safe_text::{escape_json, escape_lines};
 use filegridctl::cli::Cli;
 use filegridctl::output::tell;
@@ -14,7 +13,7 @@ use filegridctl::output::tell;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    let cli = Cli::parse();
+    let cli = Cli::parse_arguments();
     // With --json, programs parse standard error as one object.
     if !cli.json {
         for warning in filegridctl::settings::mistyped_variables() {

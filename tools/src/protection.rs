@@ -31,8 +31,8 @@ pub(crate) struct ProtectOptions {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct BackupsInfo {
-    is_protected: bool,
+pub(crate) struct BackupsInfo {
+    pub(crate) is_protected: bool,
     is_current: bool,
     is_superseded: bool,
     targets: Vec<TargetInfo>,
@@ -67,7 +67,7 @@ impl TargetInfo {
     fn describe_past(&self) -> String {
         match self.restorable_since {
             Some(since) => format!(
-                "    keeps {} days: restorable since {}; the past takes {}",
+                "    keeps {} days: the oldest time for restore --at is {}; the past takes {}",
                 self.keep_days,
                 rfc3339(since),
                 size(self.past_bytes)
@@ -123,7 +123,14 @@ impl ProtectOptions {
 }
 
 impl BackupsInfo {
-    fn verdict(&self) -> &'static str {
+    /// Returns true if backups are set up, but fail or lack something.
+    pub(crate) fn is_broken(&self) -> bool {
+        let is_broken =
+            |target: &TargetInfo| target.error.is_some() || (target.protects && !self.is_protected);
+        self.is_superseded || self.targets.iter().any(is_broken)
+    }
+
+    pub(crate) fn verdict(&self) -> &'static str {
         if self.is_superseded {
             "superseded: a restored server has claimed the buckets, or they are newer than this server; \
              restore from them, or see filegridctl reclaim --help"

@@ -242,7 +242,8 @@ fn find_token(directories: &[PathBuf]) -> Result<(String, PathBuf), String> {
     let cause =
         unreadable.unwrap_or_else(|| "the usual data directories of this machine have none".to_owned());
     Err(format!(
-        "operator_token: it is missing, and {cause}; run filegridctl as root or as the user of the node, or {SET_TOKEN}"
+        "operator_token: it is missing, and {cause}; run filegridctl as root or as the user of the node, in the \
+         directory of filegrid-data if the node runs from the source, or {SET_TOKEN}"
     ))
 }
 

@@ -12,6 +12,12 @@ pub struct ServicePorts {
     /// Scheme and port of the REST API; with TLS if the node has that.
     #[serde(skip)]
     pub http: Option<(&'static str, u16)>,
+    /// URL of the pages for a browser on this machine.
+    #[serde(skip)]
+    pub own_url: Option<String>,
+    /// URL of the console for a browser on this machine.
+    #[serde(skip)]
+    pub console_url: Option<String>,
     /// SFTP and SCP.
     pub sftp_port: Option<u16>,
     /// FTP with explicit TLS.

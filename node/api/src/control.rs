@@ -4,6 +4,7 @@
 
 use filegrid_auth::{Principal, Scope, Scopes};
 use filegrid_base::error::Error;
+use filegrid_base::error_code::ErrorCode;
 use filegrid_common::registry::{AccountView, Registry, Resource, Rights};
 use filegrid_files::Gate;
 use filegrid_tree::TreePath;
@@ -81,4 +82,19 @@ pub(crate) fn check_shared_uses(
         }
     }
     Ok(())
+}
+
+/// Checks that the caller has the root `/`, and neither `Rights` nor folders.
+///
+/// `reason` says why it needs that.
+///
+/// # Errors
+///
+/// [`Error::Forbidden`].
+pub(crate) fn require_whole_tree(caller: &Principal, reason: &str) -> Result<(), Error> {
+    if caller.root.is_root() && caller.view.is_none() {
+        return Ok(());
+    }
+    let detail = format!("{reason}, so this needs a user without a root directory, Rights or Folders");
+    Err(Error::Forbidden(detail).with(ErrorCode::RootRestricted))
 }

@@ -27,6 +27,7 @@ const BATCH_COUNT: usize = 64;
 const BATCH_MAX_BYTES: usize = 2 << 20;
 
 /// Creates directories on the home node of their association.
+#[derive(Clone)]
 pub struct FolderCreator {
     /// Way to the files of this node.
     pub gate: Gate,

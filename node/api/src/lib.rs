@@ -16,6 +16,7 @@ mod dependents;
 mod download;
 mod events;
 mod folder_creator;
+mod grants;
 mod health;
 mod home_node;
 mod jobs;
@@ -29,6 +30,7 @@ mod pattern_warnings;
 mod request;
 mod resources;
 mod response;
+mod roles;
 mod router;
 mod routes;
 mod shares;
@@ -58,7 +60,7 @@ use filegrid_http::problem;
 use filegrid_http::relay::relay_request;
 use filegrid_lifecycle::Lifecycle;
 use filegrid_net::Drain;
-use filegrid_oidc::ProviderClient;
+use filegrid_providers::{DirectoryClient, ProviderClient};
 use filegrid_targets::Targets;
 use filegrid_tree::{Protocol, TreePath};
 use filegrid_webhooks::WebhookService;
@@ -72,12 +74,13 @@ pub use self::admin::Admin;
 pub use self::connection::{PublicHostKey, ServicePorts};
 pub use self::events::send_activities;
 pub use self::folder_creator::FolderCreator;
+pub use self::grants::{RunningEdits, apply_grants};
 pub use self::health::HealthService;
 pub use self::jobs::JobOverview;
 pub use self::list::tree::write_entry;
 pub use self::listeners::HttpServer;
-pub use self::login::people::apply_provider_rules;
-pub use self::login::setup_token;
+pub use self::login::directory::Directories;
+pub use self::login::setup_url;
 pub use self::openapi::{client_document, operator_document};
 
 /// Settings of the REST API. `node/filegrid.toml` documents them.
@@ -108,6 +111,10 @@ pub struct Engines {
     pub backups: Backups,
     /// Client of the providers of single sign-on.
     pub providers: Arc<ProviderClient>,
+    /// Client of LDAP directories.
+    pub directories: Arc<DirectoryClient>,
+    /// Requests that apply a role or a provider's rules.
+    pub running_edits: Arc<RunningEdits>,
 }
 
 /// REST API of a shard.

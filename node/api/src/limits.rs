@@ -111,3 +111,25 @@ pub(crate) const SETUP_LIFETIME_MS: i64 = 24 * 3_600_000;
 pub(crate) const LOGOUT_COOKIE_S: u64 = 30 * 86_400;
 /// Longest ID token in a cookie. By default, nginx refuses a response whose head exceeds 4 KiB.
 pub(crate) const ID_TOKEN_MAX_BYTES: usize = 1900;
+/// Longest name of a role, which people type.
+pub(crate) const ROLE_NAME_MAX_BYTES: usize = 64;
+/// Rows of an import. One command of the registry creates them all.
+pub(crate) const IMPORT_ROWS_MAX_COUNT: usize = 1000;
+/// Longest file of an import: room for an RSA key in each row, and half of what a command holds.
+pub(crate) const IMPORT_MAX_BYTES: usize = 2 << 20;
+/// Accounts that follow an edit in one command.
+///
+/// Each command copies the association's index of accounts.
+pub(crate) const GRANT_BATCH_COUNT: usize = 500;
+/// Bytes after which such a command takes no further account. Its rows are several times as long.
+pub(crate) const GRANT_BATCH_MAX_BYTES: usize = 512 << 10;
+/// Commands of one pass that may meet another change of their accounts.
+///
+/// The home node then begins a new pass.
+pub(crate) const GRANT_CONFLICTS_MAX_COUNT: usize = 20;
+/// Time for which many changes wait until the history has stored earlier ones. Its node may be down.
+pub(crate) const HISTORY_ROOM_WAIT: std::time::Duration = std::time::Duration::from_secs(1);
+/// People whom one connection to a directory rechecks.
+pub(crate) const RECHECK_BATCH_COUNT: usize = 25;
+/// Connections of one recheck. With 30 ms to the directory, they recheck about 4,000 people a minute.
+pub(crate) const RECHECK_CONNECTIONS_COUNT: usize = 8;

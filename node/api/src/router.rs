@@ -361,6 +361,7 @@ mod tests {
     fn the_routes_of_resources_have_the_rules_of_their_kind() {
         let managed = [
             "/ftpaccounts",
+            "/roles",
             "/webhooks",
             "/targets",
             "/keys",

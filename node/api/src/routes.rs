@@ -6,10 +6,11 @@ use filegrid_auth::Scope;
 use filegrid_base::error::Error;
 use filegrid_http::exchange::Exchange;
 
+use crate::accounts::import::IMPORT_QUERY;
 use crate::events::HISTORY_QUERY;
 use crate::response::empty;
 use crate::router::{GET, Query, Relay, Route, RouteRules};
-use crate::{Api, configurations, dependents, me, resources, users, webhooks};
+use crate::{Api, configurations, dependents, me, resources, roles, users, webhooks};
 
 /// Routes for clients. The router tries them in this order, so uploads and downloads are first.
 pub(crate) static ROUTES: LazyLock<Vec<Route<Api>>> = LazyLock::new(|| {
@@ -19,6 +20,7 @@ pub(crate) static ROUTES: LazyLock<Vec<Route<Api>>> = LazyLock::new(|| {
         logins(),
         pages(),
         accounts(),
+        roles::routes(),
         me::routes(),
         users::routes(),
         dependents::routes(),
@@ -115,6 +117,9 @@ fn logins() -> Vec<Route<Api>> {
         RouteRules::new("login")
             .only(&["association"])
             .open(GET, "/apiaccess/oidc", Api::list_sign_ons),
+        RouteRules::new("login")
+            .only(&["association"])
+            .open(GET, "/apiaccess/brand", Api::show_login_brand),
         // Providers add parameters of their own.
         RouteRules::new("login")
             .any_query()
@@ -152,6 +157,11 @@ fn accounts() -> Vec<Route<Api>> {
     let strict = |scopes| RouteRules::managing("accounts", scopes).local();
     vec![
         needs(&[Scope::AccountCreate]).user("POST", "/ftpaccounts/create", Api::create_account),
+        strict(&[Scope::AccountCreate]).only(IMPORT_QUERY).user(
+            "POST",
+            "/ftpaccounts/import",
+            Api::import_accounts,
+        ),
         needs(&[Scope::AccountList]).user(GET, "/ftpaccounts", Api::list_accounts),
         needs(&[Scope::AccountList]).user(GET, "/ftpaccounts/list", Api::list_accounts),
         needs(&[Scope::AccountUpdate]).user("PATCH", "/ftpaccounts", Api::update_account),

@@ -14,6 +14,7 @@ use filegrid_common::registry::{
 use filegrid_tree::{AssociationId, Protocol, TreePath};
 use uuid::Uuid;
 
+use super::directory_login::LoginClient;
 use super::hash_pool::HashQueue;
 use super::login::{Attempt, Login};
 use super::own_uploads::OwnUploads;
@@ -159,6 +160,23 @@ impl Login {
         peer: IpAddr,
         protocol: Protocol,
     ) -> Result<(FoundAccount, AccountPrincipal), Error> {
+        let (found, principal) = self
+            .check_password(login, password.clone(), peer, protocol)
+            .await?;
+        if principal.is_current(&self.registry.current()) {
+            return Ok((found, principal));
+        }
+        // The account has changed during the hash, perhaps with its role. The password is in the cache by now.
+        self.check_password(login, password, peer, protocol).await
+    }
+
+    async fn check_password(
+        &self,
+        login: &str,
+        password: String,
+        peer: IpAddr,
+        protocol: Protocol,
+    ) -> Result<(FoundAccount, AccountPrincipal), Error> {
         self.registry.check_contact()?;
         let registry = self.registry.current();
         // Unknown names are normalised too, or the throttle would reveal which accounts exist.
@@ -168,6 +186,22 @@ impl Login {
             None => format!("account/{login}"),
         };
         let found = registry.lookup(login);
+        // Local accounts and app passwords win, so an outage of the directory does not concern them.
+        let is_local = found.as_ref().is_some_and(|FoundAccount { account, .. }| {
+            account.logins.identity.is_none() || find_app_password(account, &password).is_some()
+        });
+        let directory = association
+            .filter(|_| !is_local)
+            .and_then(|key| registry.directory_of(key));
+        if let Some(directory) = directory.filter(|directory| directory.enabled) {
+            let client = LoginClient {
+                address: peer,
+                protocol,
+            };
+            let found = self.ask_directory(Arc::clone(directory), username, password, client);
+            let found = Box::pin(found).await?.ok_or_else(wrong_password)?;
+            return AccountPrincipal::of(&found, peer).map(|principal| (found, principal));
+        }
         // A client from another network or with another protocol must learn nothing, so its account is unknown there.
         // Its attempts count under another name, or they would delay it after the operator has allowed them.
         let (found, forbidden) = match found {
@@ -208,9 +242,7 @@ impl Login {
         if let Some(forbidden) = &forbidden {
             log_refusal(&forbidden.account, peer, protocol);
         }
-        let found = found.filter(|_| is_right);
-        let found =
-            found.ok_or_else(|| Error::Unauthorized("the name or the password is not valid".to_owned()))?;
+        let found = found.filter(|_| is_right).ok_or_else(wrong_password)?;
         if found.account.restrictions.has_expired(clock::now_ms()) {
             return Err(Error::Unauthorized("the account has expired".to_owned()));
         }
@@ -244,9 +276,9 @@ impl Login {
         peer: IpAddr,
     ) -> Result<(), Error> {
         let Some(hash) = account.password_hash.clone() else {
-            return Err(Error::BadRequest(
-                "password: the account has none; create an app password".to_owned(),
-            ));
+            let detail =
+                "password: the account has none here; change it at your provider, or create an app password";
+            return Err(Error::BadRequest(detail.to_owned()));
         };
         let attempt = Attempt {
             peer,
@@ -320,12 +352,7 @@ impl Login {
         id: u64,
         peer: IpAddr,
     ) -> Result<AccountPrincipal, Error> {
-        let find = |registry: &Registry| {
-            Some(FoundAccount {
-                association: Arc::clone(registry.association_state(association)?.association()),
-                account: Arc::clone(registry.account(association, id)?),
-            })
-        };
+        let find = |registry: &Registry| registry.lookup_id(association, id);
         self.admit(find, peer, "there is no such account here, or it is disabled")
     }
 
@@ -366,6 +393,10 @@ impl Login {
     pub fn registry(&self) -> &Arc<super::RegistryCache> {
         &self.registry
     }
+}
+
+fn wrong_password() -> Error {
+    Error::Unauthorized("the name or the password is not valid".to_owned())
 }
 
 fn find_app_password<'a>(account: &'a Account, password: &str) -> Option<&'a AppPassword> {

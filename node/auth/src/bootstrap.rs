@@ -7,6 +7,9 @@ use filegrid_tree::AssociationId;
 use super::secret_box::SecretBox;
 use super::{operator_token, signing_keys};
 
+/// Name that the first start gives to its association.
+pub const FIRST_ASSOCIATION: &str = "first";
+
 /// Credentials that the first start creates. They are shown once.
 #[derive(Debug, Clone)]
 pub struct BootstrapCredentials {
@@ -26,7 +29,7 @@ pub struct BootstrapCredentials {
 pub fn first_registry(secrets: &SecretBox, now_s: u64) -> Result<(Registry, BootstrapCredentials), String> {
     let mut registry = Registry::default();
     let key = AssociationId::random();
-    let name = "first".to_owned();
+    let name = FIRST_ASSOCIATION.to_owned();
     let (user, keys) = new_user(key, Scopes::all(), "/", "made at the first start", None)?;
     let publish = signing_keys::publish(&registry, secrets, now_s)?;
     let (operator, operator_token) = operator_token::new_operator_token()?;

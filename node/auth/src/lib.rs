@@ -10,7 +10,7 @@
 //! | `login`, `account`, `jwt`, `logout` | logins of API users and of accounts; tokens; ended logins |
 //! | `principal` | rights of a caller |
 //! | `login_history`, `recent_logins` | logins in the history; the time of the last one in the registry |
-//! | `second_factor`, `provider_accounts` | TOTP; accounts of single sign-on |
+//! | `second_factor`, `provider_accounts`, `directory_login` | TOTP; accounts of providers; logins by LDAP |
 //! | `hash_pool`, `password_cache`, `imported_passwords` | checks of passwords |
 //! | `login_throttle`, `failed_logins` | delays after failed logins |
 //! | `registry_cache`, `registry_file` | this node's copy of the registry, in memory and on disk |
@@ -28,6 +28,7 @@ mod account_managers;
 mod bootstrap;
 pub mod client_limits;
 mod creator;
+mod directory_login;
 mod failed_logins;
 mod hash_pool;
 mod imported_passwords;
@@ -71,10 +72,11 @@ pub use filegrid_common::registry::{Scope, Scopes};
 
 pub use self::account::{AccountPrincipal, check_protocol};
 pub use self::account_managers::warn_of_missing_file_scopes;
-pub use self::bootstrap::{BootstrapCredentials, first_registry};
+pub use self::bootstrap::{BootstrapCredentials, FIRST_ASSOCIATION, first_registry};
 pub use self::creator::{
     CreatedObject, account_of_creator, creator_since_ms, is_inside, missing_right, stopped_reason,
 };
+pub use self::directory_login::{DirectoryLogin, LoginClient};
 pub use self::jwt::Authenticator;
 pub use self::key_agreement::{check_secrets_key, publish_check_value};
 pub use self::key_replacement::{

@@ -81,3 +81,13 @@ pub(crate) const PROCESS_REGISTRY_WAIT: std::time::Duration = std::time::Duratio
 pub(crate) const LAST_LOGIN_LAG_MS: u64 = 3_600_000;
 /// Logins that one command stores. It rewrites the row of each account.
 pub(crate) const NOTED_LOGINS_MAX_COUNT: usize = 100;
+/// Logins of a node that ask directories at the same time, and further ones that wait.
+///
+/// Others get `503`.
+pub const DIRECTORY_LOGINS_WAITING_MAX_COUNT: usize = 1024;
+/// Time for which a password that a directory has accepted needs no request.
+///
+/// WebDAV sends it with each of its own.
+pub(crate) const DIRECTORY_PASSWORD_KEPT: std::time::Duration = std::time::Duration::from_secs(60);
+/// Threads that hash new passwords, of which an import has a thousand. Each running hash takes 19 MiB.
+pub(crate) const NEW_PASSWORD_THREADS_COUNT: usize = 2;

@@ -17,6 +17,7 @@ use uuid::Uuid;
 
 use super::AccountPrincipal;
 use super::account::log_forbidden;
+use super::directory_login::{ConfirmedAccount, DirectoryQueue};
 use super::hash_pool::{HashPool, HashQueue};
 use super::imported_passwords::NewHashes;
 use super::jwt;
@@ -72,6 +73,8 @@ pub struct Login {
     pub(super) secrets: Arc<SecretBox>,
     pub(super) pool: Arc<HashPool>,
     confirmed: Arc<Confirmed>,
+    pub(super) directory_passwords: Arc<Confirmed<ConfirmedAccount>>,
+    pub(super) directory_queue: DirectoryQueue,
     pub(super) new_hashes: Arc<NewHashes>,
     pub(super) throttle: Arc<LoginThrottle>,
     /// Activities of the node that wait for the history.
@@ -106,6 +109,8 @@ impl Login {
             secrets,
             pool: Arc::new(pool),
             confirmed: Arc::new(Confirmed::new()?),
+            directory_passwords: Arc::new(Confirmed::new()?),
+            directory_queue: DirectoryQueue::default(),
             new_hashes: Arc::default(),
             throttle: Arc::default(),
             activities: Arc::default(),
@@ -127,6 +132,8 @@ impl Login {
             secrets: Arc::clone(&self.secrets),
             pool: Arc::clone(&self.pool),
             confirmed: Arc::clone(&self.confirmed),
+            directory_passwords: Arc::clone(&self.directory_passwords),
+            directory_queue: DirectoryQueue::default(),
             new_hashes: Arc::clone(&self.new_hashes),
             throttle: Arc::clone(&self.throttle),
             activities: Arc::default(),
@@ -333,7 +340,7 @@ impl Login {
             // A login further ahead in the queue may have had the same password.
             let is_right = confirmed.contains(peer, &secret, &hash) || credentials::verify(&secret, &hash);
             if is_right {
-                confirmed.insert(peer, &secret, &hash);
+                confirmed.insert(peer, &secret, &hash, ());
                 guess.succeeded();
             } else {
                 guess.failed();

@@ -10,6 +10,7 @@ use filegrid_base::history::{Activity, ActivityBuffer, ActivityKind, EventClient
 use filegrid_base::metrics::{self, ClientProtocol};
 use filegrid_base::{access_log::RequestId, clock};
 use filegrid_common::cluster_version::Level;
+use filegrid_common::registry::Account;
 use filegrid_tree::{AssociationId, Protocol};
 use parking_lot::Mutex;
 use serde_json::json;
@@ -158,12 +159,22 @@ impl Login {
             }
             (None, _) => json!({}),
         };
-        self.note_success(attempt, &credential).await;
+        // The name in a directory may differ from that of the person's account.
+        let event = self.event_for(attempt, registry.account(account.association, account.id));
+        self.store_success(attempt, event, &credential).await;
     }
 
     /// Reports a successful login, with the fields of an object as further facts.
     pub async fn note_success(&self, attempt: &LoginAttempt<'_>, facts: &serde_json::Value) {
-        let mut event = self.event_of(attempt);
+        self.store_success(attempt, self.event_of(attempt), facts).await;
+    }
+
+    async fn store_success(
+        &self,
+        attempt: &LoginAttempt<'_>,
+        mut event: LoginEvent,
+        facts: &serde_json::Value,
+    ) {
         for (field, value) in facts.as_object().into_iter().flatten() {
             event.set(field, value.clone());
         }
@@ -286,11 +297,16 @@ impl Login {
 
     /// Finds the association that a name means. It is nil if there is none.
     fn event_of(&self, attempt: &LoginAttempt<'_>) -> LoginEvent {
+        self.event_for(attempt, None)
+    }
+
+    /// Works like [`Self::event_of`], with the account that the login has reached, if that is known.
+    fn event_for(&self, attempt: &LoginAttempt<'_>, reached: Option<&Arc<Account>>) -> LoginEvent {
         let registry = self.registry.current();
         let (association, account, actor, sent) = match attempt.name {
             LoginName::User(association, access_key) => (association, None, "user", access_key),
             LoginName::Account(login) => {
-                let account = registry.lookup(login).map(|found| found.account);
+                let account = reached.cloned().or_else(|| Some(registry.lookup(login)?.account));
                 // Another association must not learn what strangers type, which may be a password.
                 let (named, username) = registry.parse_login(login);
                 let named = || named.filter(|_| username != login);

@@ -4,7 +4,7 @@
 //! for the network of the client that has logged in, so that others cannot use the cache to bypass the login
 //! throttle.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
@@ -22,19 +22,19 @@ const GENERATION_MAX_COUNT: usize = 10_000;
 ///
 /// An entry is a keyed digest of the password, its slow hash and the network. So it becomes invalid when the
 /// password is changed.
-pub(super) struct Confirmed {
+pub(super) struct Confirmed<T = ()> {
     /// Random key of the digests, which never leaves the process.
     key: hmac::Key,
-    generations: Mutex<Generations>,
+    generations: Mutex<Generations<T>>,
 }
 
-struct Generations {
-    new: HashSet<Vec<u8>>,
-    old: HashSet<Vec<u8>>,
+struct Generations<T> {
+    new: HashMap<Vec<u8>, T>,
+    old: HashMap<Vec<u8>, T>,
     began: Instant,
 }
 
-impl Generations {
+impl<T> Generations<T> {
     fn turn_over(&mut self) {
         let now = clock::monotonic();
         let age = now.duration_since(self.began);
@@ -48,7 +48,7 @@ impl Generations {
     }
 }
 
-impl Confirmed {
+impl<T: Copy> Confirmed<T> {
     /// Creates an empty cache.
     ///
     /// # Errors
@@ -61,8 +61,8 @@ impl Confirmed {
                 "cannot create a key for passwords: the system provides no random bytes".to_owned()
             })?,
             generations: Mutex::new(Generations {
-                new: HashSet::new(),
-                old: HashSet::new(),
+                new: HashMap::new(),
+                old: HashMap::new(),
                 began: clock::monotonic(),
             }),
         })
@@ -70,18 +70,27 @@ impl Confirmed {
 
     /// Returns true if the password was verified against this hash recently, for the same network.
     pub(super) fn contains(&self, peer: IpAddr, password: &str, hash: &str) -> bool {
+        self.get(peer, password, hash).is_some()
+    }
+
+    /// Returns the value that was stored with such a password.
+    pub(super) fn get(&self, peer: IpAddr, password: &str, hash: &str) -> Option<T> {
         let digest = self.digest(peer, password, hash);
         let mut generations = self.generations.lock();
         generations.turn_over();
-        generations.new.contains(&digest) || generations.old.contains(&digest)
+        generations
+            .new
+            .get(&digest)
+            .or(generations.old.get(&digest))
+            .copied()
     }
 
     /// Adds a verified password.
-    pub(super) fn insert(&self, peer: IpAddr, password: &str, hash: &str) {
+    pub(super) fn insert(&self, peer: IpAddr, password: &str, hash: &str, value: T) {
         let digest = self.digest(peer, password, hash);
         let mut generations = self.generations.lock();
         generations.turn_over();
-        generations.new.insert(digest);
+        generations.new.insert(digest, value);
     }
 
     fn digest(&self, peer: IpAddr, password: &str, hash: &str) -> Vec<u8> {
@@ -105,13 +114,13 @@ mod tests {
     fn a_password_is_known_for_its_hash_and_network_alone_and_memory_is_bounded() {
         let confirmed = Confirmed::new().unwrap();
         let [peer, stranger] = [[192, 0, 2, 1], [198, 51, 100, 1]].map(IpAddr::from);
-        confirmed.insert(peer, "secret", "hash");
+        confirmed.insert(peer, "secret", "hash", ());
         assert!(confirmed.contains(peer, "secret", "hash"));
         assert!(!confirmed.contains(stranger, "secret", "hash"));
         assert!(!confirmed.contains(peer, "secret", "other hash"));
         assert!(!confirmed.contains(peer, "other", "hash"));
         for number in 0..2 * GENERATION_MAX_COUNT {
-            confirmed.insert(peer, &number.to_string(), "hash");
+            confirmed.insert(peer, &number.to_string(), "hash", ());
         }
         assert!(!confirmed.contains(peer, "secret", "hash"));
         let generations = confirmed.generations.lock();

@@ -1,19 +1,18 @@
-//! Logins of people whom a provider of single sign-on has confirmed.
+//! Logins of people whom a provider has confirmed.
 //!
 //! An account belongs to issuer and `sub`, and keeps its name. Providers reassign names, and a new name would change
 //! the person's logins and `/home/{name}`.
 //!
-//! Such an account has no second factor, because the provider checks that.
+//! With single sign-on, the account has no second factor, because the provider checks that.
 //!
 //! An account stores the groups of its last login, so that a change of the rules applies without a login. It also
 //! stores its text for `{name}`, so that a rename neither moves its directory nor frees it for a namesake.
 
 use std::net::IpAddr;
-use std::sync::Arc;
 
 use filegrid_base::clock;
 use filegrid_base::error::Error;
-use filegrid_common::registry::{Account, FoundAccount, Registry, Resource};
+use filegrid_common::registry::{Account, Registry, Resource};
 use filegrid_tree::{AssociationId, Protocol};
 use serde::Deserialize;
 
@@ -63,14 +62,7 @@ impl Login {
         id: u64,
         client: IpAddr,
     ) -> Result<AccountPrincipal, Error> {
-        let registry = self.registry.current();
-        let found = registry
-            .association_state(association)
-            .zip(registry.account(association, id));
-        let found = found.map(|(state, account)| FoundAccount {
-            association: Arc::clone(state.association()),
-            account: Arc::clone(account),
-        });
+        let found = self.registry.current().lookup_id(association, id);
         let found = found.filter(|found| found.is_active(clock::now_ms()) && is_allowed(found, client));
         let detail = "your account is disabled, or may not be used from this network";
         let found = found.ok_or_else(|| Error::Unauthorized(detail.to_owned()))?;

@@ -18,7 +18,7 @@ use super::hash_pool::{HashPool, HashQueue};
 use super::registry_cache::RegistryCache;
 use super::secret_box::SecretBox;
 use super::{ConsoleUser, operator_token, signing_keys};
-use crate::limits::REGISTRY_CHANGES_WAITING_MAX_COUNT;
+use crate::limits::{NEW_PASSWORD_THREADS_COUNT, REGISTRY_CHANGES_WAITING_MAX_COUNT};
 
 /// Interface to the metadata cluster, which decides changes of the registry.
 pub trait RegistryBackend: Send + Sync {
@@ -36,9 +36,9 @@ pub struct RegistryWriter {
     registry: Arc<RegistryCache>,
     backend: Arc<dyn RegistryBackend>,
     secrets: Arc<SecretBox>,
-    /// Thread for password hashes.
+    /// Threads for password hashes.
     ///
-    /// It is separate from logins, so that a flood of them cannot delay the change that ends it.
+    /// They are separate from logins, so that a flood of them cannot delay the change that ends it.
     pool: HashPool,
     /// Resources that this node has submitted, and that the registry may not have yet.
     pending: Mutex<Vec<Arc<Resource>>>,
@@ -56,17 +56,21 @@ impl Drop for PendingResource<'_> {
 }
 
 impl RegistryWriter {
-    /// Starts the thread that hashes passwords. `secrets` seals new signing keys.
+    /// Starts the threads that hash passwords. `secrets` seals new signing keys.
     ///
     /// # Errors
     ///
-    /// If the thread cannot be started.
+    /// If a thread cannot be started.
     pub fn start(
         registry: Arc<RegistryCache>,
         authority: Arc<dyn RegistryBackend>,
         secrets: Arc<SecretBox>,
     ) -> Result<Arc<Self>, String> {
-        let pool = HashPool::start("account-hash", 1, REGISTRY_CHANGES_WAITING_MAX_COUNT);
+        let pool = HashPool::start(
+            "account-hash",
+            NEW_PASSWORD_THREADS_COUNT,
+            REGISTRY_CHANGES_WAITING_MAX_COUNT,
+        );
         let pool = pool.map_err(|error| error.to_string())?;
         Ok(Arc::new(Self {
             registry,

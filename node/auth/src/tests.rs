@@ -47,6 +47,7 @@ fn world(lifetime_s: u64) -> World {
 /// Returns an account with the password `secret`.
 fn new_account(username: &str, rsa_key: Option<&str>) -> NewAccount {
     NewAccount {
+        role_revision: 0,
         file_rights: Default::default(),
         username: username.to_owned(),
         access: filegrid_common::registry::Access::ReadOnly,

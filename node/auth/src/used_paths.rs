@@ -136,7 +136,7 @@ fn of_resource(resource: &Resource) -> Vec<UsedPath> {
             of_patterns(&serde_json::from_value::<Vec<String>>(patterns).unwrap_or_default())
         }
         ResourceKind::Share | ResourceKind::Provider => whole_root(),
-        ResourceKind::Target | ResourceKind::Key | ResourceKind::Brand => Vec::new(),
+        ResourceKind::Target | ResourceKind::Key | ResourceKind::Brand | ResourceKind::Role => Vec::new(),
     }
 }
 

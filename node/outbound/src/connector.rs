@@ -188,6 +188,19 @@ impl Connector {
         Ok(stream)
     }
 
+    /// Returns true if all addresses of a host are in forbidden networks. The caller limits the time.
+    pub async fn forbids(&self, host: &str) -> bool {
+        if self.uses_proxy(host) {
+            return false;
+        }
+        let found = self.resolve(without_brackets(host), 0).await;
+        found.is_ok_and(|found| {
+            !found
+                .iter()
+                .any(|address| self.settings.allowed.allow(address.ip()))
+        })
+    }
+
     /// Begins TLS on a connection to a host. The caller limits the time.
     ///
     /// # Errors

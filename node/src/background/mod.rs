@@ -15,7 +15,7 @@
 //! | `association_sync` | creates and deletes associations as the registry says |
 //! | `moves` | sends associations to other nodes, and receives them |
 //! | `credentials` | replaces signing keys and imported password hashes, and stores login times |
-//! | `owners` | applies the rules of providers to their accounts |
+//! | `owners` | applies roles and the rules of providers to their accounts; logins and rechecks by LDAP |
 //! | `job_health` | counts the jobs that do not work, and reports those that are stuck or stopped |
 //! | `traffic` | adds new events to the hourly sums |
 //! | `quota_events` | reports quotas that are nearly used up, and measures the usage |
@@ -114,7 +114,8 @@ impl Background {
             if self.number == 0 {
                 self.spawn(placeholders::index_old);
                 self.spawn(audit::copy_changes);
-                self.spawn(async move |shard| owners::apply_rules(shard, &folders).await);
+                self.spawn_with(&folders, owners::follow_grants);
+                self.spawn_with(&folders, owners::recheck_directories);
                 self.spawn(job_health::watch);
                 self.spawn(traffic::count);
             }
@@ -126,6 +127,7 @@ impl Background {
         self.spawn(heartbeat);
         // The other shards share this state.
         if self.number == 0 {
+            self.spawn_with(&folders, owners::serve_directory_logins);
             self.spawn(group_health::watch);
             self.spawn(expiry::remove_prepared_downloads);
         }
@@ -152,6 +154,16 @@ impl Background {
         let shard = Rc::clone(self);
         // The space check reports a fenced log to the shard.
         self.spawn_boxed(Box::pin(async move { drop(task(&shard).await) }));
+    }
+
+    /// Works like [`Self::spawn`] for a task that changes accounts.
+    fn spawn_with(
+        self: &Rc<Self>,
+        folders: &FolderCreator,
+        task: impl AsyncFnOnce(&Self, &FolderCreator) -> Result<(), Error> + 'static,
+    ) {
+        let folders = folders.clone();
+        self.spawn(async move |shard| task(shard, &folders).await);
     }
 
     fn spawn_boxed(self: &Rc<Self>, task: LocalBoxFuture<'static, ()>) {

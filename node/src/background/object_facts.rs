@@ -101,6 +101,7 @@ fn of_account(row: &Account) -> Shown {
         "rights": row.file_rights.rights,
         "folders": Some(&row.file_rights.folders).filter(|all| !all.is_empty()),
         "email": logins.email,
+        "role": row.role(),
         "invitation": invitation,
         "mustChangePassword": logins.must_change_password.then_some(true),
         "appPasswords": Some(passwords).filter(|names| !names.is_empty()),

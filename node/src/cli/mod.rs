@@ -1,12 +1,12 @@
 //! Command line: options, subcommands, and the process of the node.
 
 mod init;
+mod next_steps;
 mod process;
 mod restore;
 mod restore_report;
 mod sftp_stdio;
 
-use std::io::Write as _;
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
@@ -16,9 +16,9 @@ use filegrid_common::credentials::new_user;
 use filegrid_tree::AssociationId;
 
 use crate::config::{self, Config, Overrides};
-use crate::host::Host;
 
 pub use self::init::{Init, Renumber, Rescue, init, invite, renumber, rescue};
+pub use self::next_steps::print_next_steps;
 pub use self::process::{Signals, raise_open_files, restart_after_damage, restart_or_fail, start_log};
 pub use self::restore::{Restore, restore};
 pub use self::sftp_stdio::{SftpStdio, sftp_stdio};
@@ -172,37 +172,4 @@ fn print_keys(keys: &UserKeys) {
     println!("AssociationKey: {}", keys.association);
     println!("AccessKey: {}", keys.access_key);
     println!("SecretKey: {}", keys.secret_key);
-}
-
-/// Prints the next steps after the first start: two commands to paste, and an address for a browser.
-pub fn print_next_steps(node: &Host) {
-    print_first_upload(node);
-    if let Some(url) = node.setup_url() {
-        // A closed standard output must not end the node.
-        let _ = writeln!(
-            std::io::stdout(),
-            "Open this address in a browser to create the administrator: {url}"
-        );
-    }
-}
-
-/// Prints an upload and a download. Their file is on every Linux system, so they work in any directory.
-fn print_first_upload(node: &Host) {
-    let (Some(first), Some(http)) = (&node.first, node.addresses.http) else {
-        return;
-    };
-    let UserKeys {
-        association,
-        access_key,
-        secret_key,
-    } = &first.keys;
-    let token = format!(
-        "-H \"Authorization: Bearer $(curl -sS http://{http}/apiaccess/auth -d AssociationKey={association} \
-         -d AccessKey={access_key} -d SecretKey={secret_key} | sed 's/.*\"token\":\"\\([^\"]*\\).*/\\1/')\""
-    );
-    let _ = writeln!(
-        std::io::stdout(),
-        "curl -sS http://{http}/api/upload {token} -F 'f1=@/etc/os-release'\n\
-         curl -sS 'http://{http}/api/download/single?path=/os-release' {token}"
-    );
 }

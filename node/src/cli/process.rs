@@ -119,10 +119,22 @@ pub fn raise_open_files(config: &mut Config) {
         tracing::debug!(%error, "cannot raise the limit of open files");
     }
     let open_files_max = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-    if config.limit_connections(open_files_max) {
+    // The default is more than most systems allow, and more than most servers need.
+    let is_default = config.raw.connections_max == RawConfig::default().connections_max;
+    if !config.limit_connections(open_files_max) {
+        return;
+    }
+    let connections_max = config.raw.connections_max;
+    if is_default {
+        tracing::info!(
+            open_files_max,
+            connections_max,
+            "the limit of open files sets connections_max"
+        );
+    } else {
         tracing::warn!(
             open_files_max,
-            connections_max = config.raw.connections_max,
+            connections_max,
             "lowered connections_max: this process may open too few files; raise the limit (ulimit -n, LimitNOFILE)"
         );
     }

@@ -111,6 +111,8 @@ pub(super) fn create_context(
         registrar,
         secrets,
         providers: process.providers,
+        directories: process.directories,
+        running_edits: Arc::default(),
         ports: process.ports,
         webhooks,
         targets,

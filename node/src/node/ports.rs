@@ -57,7 +57,14 @@ pub(super) fn describe(addresses: Addresses, keys: Option<&HostKeys>, config: &C
         fingerprint,
         public_key,
     });
+    // Another machine may send a password only with TLS. On this one, a self-signed certificate would cause a warning.
+    let plain = addresses
+        .http
+        .filter(|http| http.ip().is_loopback() || addresses.https.is_none());
     ServicePorts {
+        own_url: (plain.map(|http| own_url("http", http)))
+            .or_else(|| Some(own_url("https", addresses.https?))),
+        console_url: addresses.admin.map(|admin| own_url("http", admin)),
         http: Some("https")
             .zip(port(addresses.https))
             .or(Some("http").zip(port(addresses.http))),
@@ -65,6 +72,14 @@ pub(super) fn describe(addresses: Addresses, keys: Option<&HostKeys>, config: &C
         ftp_port: port(addresses.ftp).map(|own| public.ftp.unwrap_or(own)),
         ftps_port: port(addresses.ftps).map(|own| public.ftps.unwrap_or(own)),
         host_keys: keys.collect(),
+    }
+}
+
+/// Returns the URL at which a person on this machine reaches a listener.
+pub(crate) fn own_url(scheme: &str, bound: SocketAddr) -> String {
+    match bound.ip().is_unspecified() {
+        true => format!("{scheme}://localhost:{}", bound.port()),
+        false => format!("{scheme}://{bound}"),
     }
 }
 

@@ -14,9 +14,9 @@ use filegrid_ftp::PublicAddresses;
 use filegrid_ftp::session_state::TlsPolicy;
 use filegrid_net::ConnectionLimiter;
 use filegrid_net::tls::{NodeTls, Tls};
-use filegrid_oidc::ProviderClient;
 use filegrid_outbound::acme::CertificateRenewal;
 use filegrid_outbound::{AllowedNetworks, Connector};
+use filegrid_providers::{DirectoryClient, ProviderClient};
 use filegrid_replication::Term;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
@@ -30,6 +30,7 @@ pub(super) struct ProcessParts {
     pub secrets: Arc<SecretBox>,
     pub login: Arc<Login>,
     pub providers: Arc<ProviderClient>,
+    pub directories: Arc<DirectoryClient>,
     pub ports: Arc<OnceLock<ServicePorts>>,
     pub tls: Option<Arc<Tls>>,
     pub node_tls: Option<Arc<NodeTls>>,
@@ -73,11 +74,13 @@ impl ProcessParts {
         auth::watch_secrets_keys(&secrets, &registry)?;
         let (connections_max, (relayed_ssh, arriving)) =
             (config.raw.connections_max as usize, unbounded_channel());
+        let connector = create_provider_connector(config)?;
         let parts = Self {
             login: start_login(config, &registry, &secrets)?,
             registry,
             secrets,
-            providers: create_provider_client(config)?,
+            providers: ProviderClient::new(connector.clone()),
+            directories: DirectoryClient::new(connector),
             ports: Arc::default(),
             tls: open_tls(config)?,
             node_tls: config
@@ -103,6 +106,7 @@ impl ProcessParts {
             registry,
             secrets: Arc::clone(&front.secrets),
             providers: Arc::clone(&front.providers),
+            directories: Arc::clone(&front.directories),
             ports: Arc::clone(&front.ports),
             tls: front.tls.clone(),
             node_tls: front.node_tls.clone(),
@@ -186,12 +190,10 @@ fn start_login(
     )
 }
 
-fn create_provider_client(config: &Config) -> Result<Arc<ProviderClient>, String> {
+fn create_provider_connector(config: &Config) -> Result<Connector, String> {
     let (allowed, proxy) = (config.provider_networks.clone(), config.outbound_proxy.clone());
     let connector = Connector::new(allowed, proxy, config.outbound_ca());
-    connector
-        .map(ProviderClient::new)
-        .map_err(|error| format!("outbound_ca: {error}"))
+    connector.map_err(|error| format!("outbound_ca: {error}"))
 }
 
 /// Opens the certificates for clients, if a listener uses TLS.

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use filegrid_api::{Admin, Api, ApiSettings, HealthService, HttpServer};
+use filegrid_api::{Admin, Api, HealthService, HttpServer};
 use filegrid_auth::Authenticator;
 use filegrid_base::local_groups::{GroupQueues, Hold, Passage};
 use filegrid_base::mailbox::Mailbox;
@@ -200,15 +200,8 @@ fn create_api(
     links: &Rc<NodeConnectionPool>,
     drain: Rc<Drain>,
 ) -> Rc<Api> {
-    let config = &context.config;
     let engines = context.engines();
-    let settings = ApiSettings {
-        external_url: config.external_url.clone(),
-        cors_origins: config.raw.cors_origins.clone(),
-        redirects: config.raw.redirect,
-        is_passive: config.is_passive,
-        ports: Arc::clone(&context.ports),
-    };
+    let settings = context.api_settings();
     let admin = Rc::new(Admin {
         gate: gate.clone(),
         registrar: Arc::clone(&context.registrar),

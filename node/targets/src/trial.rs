@@ -28,6 +28,8 @@ const ATTRIBUTE: &str = "filegrid-test";
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout of the conditional requests that follow a successful test.
 const CONDITIONS_TIMEOUT: Duration = Duration::from_secs(15);
+/// Timeout of the look-up of a host, for which a form waits.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Result of a test.
 #[derive(Debug, Serialize)]
@@ -50,6 +52,23 @@ impl Targets {
     pub fn last_test(&self, target: &Resource) -> Option<crate::LastTest> {
         let (revision, result) = self.tests.lock().get(&target.id).cloned()?;
         (revision == target.revision).then_some(result)
+    }
+
+    /// Returns true if `target_networks` keeps associations from a host. An unknown name counts as allowed.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Self::test`].
+    pub async fn forbids(self: &Arc<Self>, association: AssociationId, host: String) -> Result<bool, Error> {
+        let running = RunningTest::begin(self, association)?;
+        let connector = self.connector.for_customer();
+        self.run(async move {
+            let _running = running;
+            timeout(LOOKUP_TIMEOUT, connector.forbids(&host))
+                .await
+                .unwrap_or(false)
+        })
+        .await
     }
 
     /// Logs in at an enabled target, if that is permitted. [`Targets::fault`] shows the outcome.

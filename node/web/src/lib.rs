@@ -85,11 +85,8 @@ pub fn accepts_page(head: &RequestHead) -> bool {
 ///
 /// # Errors
 ///
-/// [`Error::NotFound`] for programs, which have no use for it.
+/// Those of the connection.
 pub async fn send_start_page(exchange: &mut Exchange, name: &str) -> Result<(), Error> {
-    if !accepts_page(exchange.head()) {
-        return Err(Error::NotFound("there is no route /".to_owned()));
-    }
     let head = ResponseHead::new(200).field("Cache-Control", "no-cache");
     send(exchange, name, head).await
 }

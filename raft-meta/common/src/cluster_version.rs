@@ -27,7 +27,7 @@ impl Level {
     pub const V0_4: Self = Self { major: 0, minor: 4 };
     /// Adds versions that flows hold, and the events of decisions, replaced files and reminders.
     pub const V0_5: Self = Self { major: 0, minor: 5 };
-    /// Adds the modification times of the objects of bucket mirrors.
+    /// Adds roles, LDAP directories, and the modification times of the objects of bucket mirrors.
     pub const V0_6: Self = Self { major: 0, minor: 6 };
 
     /// Level of this program.

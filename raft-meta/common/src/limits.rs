@@ -1,7 +1,7 @@
 //! Limits, each with its unit in the name and its reason in the comment.
 
 /// Longest `Username`: longer than any login name in use, and short enough for an FTP command line.
-pub(crate) const USERNAME_MAX_BYTES: usize = 128;
+pub const USERNAME_MAX_BYTES: usize = 128;
 /// Longest description or name in the registry.
 pub const DESCRIPTION_MAX_BYTES: usize = 1024;
 /// Maximum number of public keys of an account, so that keys can be rotated.
@@ -75,7 +75,7 @@ pub(crate) const HISTORY_DAYS_MAX: u32 = 3650;
 /// Bytes of a history, unless the operator sets another number.
 pub(crate) const HISTORY_DEFAULT_BYTES: u64 = 10 << 30;
 /// Changes of an association's objects that wait for its home node, in the memory of each process.
-pub(crate) const AUDIT_ENTRIES_MAX_COUNT: usize = 5000;
+pub const AUDIT_ENTRIES_MAX_COUNT: usize = 5000;
 /// Expectations of an association: part of the wire contract.
 pub(crate) const EXPECTATIONS_MAX_COUNT: usize = 100;
 /// Flows of an association: part of the wire contract.
@@ -84,6 +84,8 @@ pub(crate) const FLOWS_MAX_COUNT: usize = 100;
 pub(crate) const FLOW_USES_MAX_COUNT: usize = 64;
 /// OpenPGP keys of an association: part of the wire contract.
 pub(crate) const PGP_KEYS_MAX_COUNT: usize = 100;
+/// Stored roles of an association: one response lists them all.
+pub(crate) const ROLES_MAX_COUNT: usize = 100;
 /// Configurations of an association: part of the wire contract.
 pub(crate) const CONFIGURATIONS_MAX_COUNT: usize = 100;
 /// Objects of a configuration: part of the wire contract.

@@ -6,8 +6,9 @@ use tracing_subscriber::EnvFilter;
 /// Default log filter of programs that run a member.
 ///
 /// openraft logs an error whenever a member is unreachable, which is normal in a cluster. This crate logs the
-/// events that matter. object_store reports each request that it repeats.
-pub const LOG_FILTER: &str = "info,openraft=off,object_store=warn";
+/// events that matter. object_store reports each request that it repeats. ldap3_proto logs an error for each invalid
+/// reply, which the health of the directory reports once.
+pub const LOG_FILTER: &str = "info,openraft=off,object_store=warn,ldap3_proto=off";
 /// Starts of the targets that filegrid logs to.
 const OWN_TARGETS: [&str; 3] = ["filegrid", "access", "transfer"];
 /// Advice for a filter with a mistake.

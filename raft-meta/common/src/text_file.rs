@@ -67,7 +67,12 @@ fn read_at_most(file: File, max_bytes: u64) -> io::Result<Vec<u8>> {
     Err(io::Error::new(ErrorKind::FileTooLarge, cause))
 }
 
-fn decode(bytes: &[u8]) -> io::Result<String> {
+/// Decodes the bytes of a text file.
+///
+/// # Errors
+///
+/// As [`read`].
+pub fn decode(bytes: &[u8]) -> io::Result<String> {
     let text = refuse_binary(decode_lossy(bytes))?;
     match text.find(char::REPLACEMENT_CHARACTER) {
         Some(at) if std::str::from_utf8(bytes).is_err() => Err(not_text(
@@ -77,6 +82,15 @@ fn decode(bytes: &[u8]) -> io::Result<String> {
         )),
         _ => Ok(text),
     }
+}
+
+/// Returns a description from another program on one line.
+///
+/// A space replaces each run of control characters.
+#[must_use]
+pub fn one_line(text: &str) -> String {
+    let parts = text.split(char::is_control).filter(|part| !part.is_empty());
+    parts.collect::<Vec<_>>().join(" ")
 }
 
 /// Decodes text, and replaces what is invalid by U+FFFD.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use filegrid_common::registry::RegistryCommand;
 use filegrid_common::registry::RegistryPosition;
-use filegrid_common::rpc::{Identity, ItemSender, Method, Role, RpcError, Service, write_json};
+use filegrid_common::rpc::{Identity, ItemSender, Method, PeerRole, RpcError, Service, write_json};
 use filegrid_tree::TreePath;
 use futures::future::BoxFuture;
 use tokio::time::Instant;
@@ -265,7 +265,7 @@ impl Service for NodeService {
                     let request = serde_json::from_slice(&body).map_err(|_| malformed("request for rows"))?;
                     nodes.tree_rows(request).await.map(|page| page.write())
                 }
-                LOGIN_REPORTS if from.role != Role::Node => Err(RpcError::Forbidden(format!(
+                LOGIN_REPORTS if from.role != PeerRole::Node => Err(RpcError::Forbidden(format!(
                     "method {} is reserved for nodes",
                     method.0
                 ))),
@@ -331,7 +331,7 @@ impl Service for NodeService {
         Box::pin(async move {
             match method {
                 // The registry contains the private signing keys. So does a backup, which operators may request.
-                REGISTRY if !matches!(role, Role::Node | Role::Operator) => Err(RpcError::Forbidden(
+                REGISTRY if !matches!(role, PeerRole::Node | PeerRole::Operator) => Err(RpcError::Forbidden(
                     format!("method {} is reserved for nodes and operators", method.0),
                 )),
                 REGISTRY => {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use filegrid_common::clock;
 use filegrid_common::registry::{RegistryCommand, decode};
-use filegrid_common::rpc::{Identity, ItemSender, Method, Role, RpcError, Service, write_json};
+use filegrid_common::rpc::{Identity, ItemSender, Method, PeerRole, RpcError, Service, write_json};
 use futures::future::BoxFuture;
 
 use super::backup::Backups;
@@ -121,7 +121,7 @@ impl Service for OperatorService {
         }
         let (operators, role) = (self.clone(), from.role);
         Box::pin(async move {
-            if role != Role::Operator {
+            if role != PeerRole::Operator {
                 return Err(RpcError::Forbidden(format!(
                     "method {} is reserved for operators",
                     method.0

@@ -6,7 +6,7 @@
 //! So the leader checks the rights of the client, and not those of the member.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use filegrid_common::rpc::{CallError, Destination, Identity, Method, Role, RpcError};
+use filegrid_common::rpc::{CallError, Destination, Identity, Method, PeerRole, RpcError};
 
 use super::member::Member;
 
@@ -32,7 +32,7 @@ impl Wrapped {
     pub(super) fn read(from: &Identity, mut body: Bytes) -> Option<Self> {
         let client = match body.try_get_u8().ok()? {
             0 => None,
-            1 if from.role == Role::Member => Some(Identity::read(&mut body)?),
+            1 if from.role == PeerRole::Member => Some(Identity::read(&mut body)?),
             _ => return None,
         };
         let method = Method(body.try_get_u16_le().ok()?);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use filegrid_common::rpc::{Identity, ItemSender, Method, Role, RpcError, Service};
+use filegrid_common::rpc::{Identity, ItemSender, Method, PeerRole, RpcError, Service};
 use futures::future::BoxFuture;
 
 use super::forwarding::Wrapped;
@@ -33,7 +33,7 @@ impl MemberService {
         let commands = Commands(body.clone());
         let all = commands.split().filter(|all| !all.is_empty());
         let all = all.ok_or_else(|| RpcError::BadRequest("the request contains no commands".to_owned()))?;
-        if from.role != Role::Member {
+        if from.role != PeerRole::Member {
             all.iter().try_for_each(|command| self.authorize(from, command))?;
         }
         Ok(commands)
@@ -62,9 +62,9 @@ fn may(from: &Identity, method: Method) -> bool {
     match method {
         Method::STATUS | Method::READ_INDEX | Method::HIGHEST_MEMBER => true,
         // The application decides which commands a node may propose.
-        Method::PROPOSE => matches!(from.role, Role::Member | Role::Node),
-        Method::MEMBERS => matches!(from.role, Role::Member | Role::Operator),
-        _ => from.role == Role::Member,
+        Method::PROPOSE => matches!(from.role, PeerRole::Member | PeerRole::Node),
+        Method::MEMBERS => matches!(from.role, PeerRole::Member | PeerRole::Operator),
+        _ => from.role == PeerRole::Member,
     }
 }
 
@@ -148,7 +148,7 @@ async fn read_index(member: &Member, from: &Identity) -> Result<Bytes, RpcError>
     let is_caller = |one: &MemberStatus| Identity::member(one.id) == *from;
     match member.read_index().await {
         // It may have the longer log of an earlier cluster, and would take its old rows for current.
-        Ok(_) if from.role == Role::Member && !member.status().members.iter().any(is_caller) => {
+        Ok(_) if from.role == PeerRole::Member && !member.status().members.iter().any(is_caller) => {
             Err(RpcError::NotNow(format!("{from} is no member of this cluster")))
         }
         Ok(entries) => Ok(Bytes::copy_from_slice(&entries.to_le_bytes())),

@@ -8,6 +8,7 @@ mod failover;
 mod flows;
 mod history;
 mod idempotency;
+mod identities;
 mod lists;
 mod machines;
 mod monitoring;

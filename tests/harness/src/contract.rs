@@ -97,7 +97,7 @@ fn forbid_other_fields(schema: &mut Value) {
     match schema {
         Value::Object(fields) => {
             if fields.contains_key("properties") {
-                fields.insert("additionalProperties".to_owned(), false.into());
+                fields.entry("additionalProperties").or_insert(false.into());
             }
             fields.values_mut().for_each(forbid_other_fields);
         }

@@ -10,6 +10,7 @@ pub mod certificates;
 mod connection;
 pub mod contract;
 pub mod dav;
+pub mod directory;
 pub mod example_cluster;
 pub mod ftp;
 pub mod identity_provider;

@@ -9,11 +9,11 @@ use super::oracle::{ALL, CREATE, DOWNLOAD, Grant, READ, Verdict, below, names_of
 use super::{Actor, FILE_SCOPES, MANAGER_COUNT, Person, Run, Situation, absolute, check_outcome, username};
 use crate::logins::{NONE, expect, text};
 
-const MANAGER_SCOPES: &str =
+pub(super) const MANAGER_SCOPES: &str =
     "ftpaccount.list ftpaccount.get ftpaccount.update ftpaccount.delete user.manage flow.manage";
 
 /// Waits for the next millisecond, since only their times order a grant and a deletion.
-fn tick() {
+pub(super) fn tick() {
     let start_ms = now_ms();
     Patience::new(1, 30).poll(|| {
         (now_ms() > start_ms)
@@ -67,7 +67,7 @@ impl Run<'_> {
     }
 
     /// Notes the root and folders that an account has received.
-    fn note_grant(&mut self, index: usize, account: &Value) {
+    pub(super) fn note_grant(&mut self, index: usize, account: &Value) {
         tick();
         let (person, grant) = (&mut self.people[index], Grant::parse(account));
         let folders = account["folders"].as_array().cloned().unwrap_or_default();
@@ -110,7 +110,7 @@ impl Run<'_> {
         }
     }
 
-    fn route_of(&self, index: usize) -> String {
+    pub(super) fn route_of(&self, index: usize) -> String {
         format!("/accounts/{}", self.people[index].id)
     }
 

@@ -1,10 +1,11 @@
-//! Model test: accounts and managers act while directories move and grants change.
+//! Model test: accounts and managers act while directories move and grants and roles change.
 //!
 //! Each seed has an association of its own. `SEED` runs one seed, and `SEEDS` is the last seed of the slow test.
 
 mod accounts;
 mod files;
 mod oracle;
+mod roles;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +20,7 @@ use super::{expect, text};
 const ACCOUNT_COUNT: usize = 4;
 /// The first accounts are managers.
 const MANAGER_COUNT: usize = 2;
-const STEP_COUNT: usize = 30;
+const STEP_COUNT: usize = 40;
 /// Last seed of the slow test without `SEEDS`.
 const USUAL_LAST_SEED: u64 = 24;
 /// Seeds after which a new server starts, so that the registry stays small.
@@ -35,6 +36,7 @@ enum Situation {
     ExposingMove,
     DeletionBeforeGrant,
     UserInNarrowerFolder,
+    RoleOpensFolder,
 }
 
 #[derive(Default)]
@@ -57,6 +59,8 @@ struct Run<'s> {
     /// Token of the administrator, an API user.
     token: String,
     people: Vec<Person>,
+    /// Roles by their names, as the API shows them.
+    roles: BTreeMap<&'static str, Value>,
     tree: Tree,
     /// Old path and entries, by their ID in the bin.
     bin: BTreeMap<String, (String, Tree)>,
@@ -129,6 +133,7 @@ impl<'s> Run<'s> {
             association: text(&expect(201, created)["associationKey"]),
             token: String::new(),
             people: (0..ACCOUNT_COUNT).map(|_| Person::default()).collect(),
+            roles: BTreeMap::new(),
             tree: Tree::new(),
             bin: BTreeMap::new(),
             entry_count: 0,
@@ -143,6 +148,7 @@ impl<'s> Run<'s> {
         run.token = server.login(&["associationKey", "accessKey", "secretKey"].map(|key| text(&user[key])));
         (0..12).for_each(|_| run.upload(None));
         run.compare_tree();
+        run.create_roles();
         (0..ACCOUNT_COUNT).for_each(|index| run.create_account(index));
         run.compare_tree();
         run
@@ -222,7 +228,7 @@ impl<'s> Run<'s> {
         let (index, manager) = (self.below(ACCOUNT_COUNT), self.below(MANAGER_COUNT));
         let other = (manager + 1 + self.below(ACCOUNT_COUNT - 1)) % ACCOUNT_COUNT;
         let actor = (self.below(2) == 0).then_some(index);
-        match self.below(25) {
+        match self.below(33) {
             0..=5 => self.move_entry(actor),
             6..=8 => self.delete(actor),
             9 | 10 => self.restore(actor),
@@ -233,8 +239,12 @@ impl<'s> Run<'s> {
             20 => self.grant_as_manager(manager, other),
             21 => self.delete_api_user(manager),
             22 => self.change_folders_beside_flow(manager),
+            23..=26 => self.assign_role(manager, other),
+            27..=30 => self.edit_role(manager),
             _ => self.invite(manager, other),
         }
+        self.check_role(index);
+        self.check_role(other);
         self.compare_tree();
         self.check_bin(index);
         self.read(index);
@@ -282,6 +292,7 @@ fn the_same_holds_for_many_more_changes() {
         Situation::ExposingMove,
         Situation::DeletionBeforeGrant,
         Situation::UserInNarrowerFolder,
+        Situation::RoleOpensFolder,
     ] {
         assert!(
             last < USUAL_LAST_SEED || reached.contains(&situation),

@@ -4,12 +4,10 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 /// Warnings that planned work may cause.
-const EXPECTED_WARNINGS: [&str; 3] = [
+const EXPECTED_WARNINGS: [&str; 2] = [
     // The other processes notice that a machine has stopped.
     "lost a backup",
     "metadata cluster unreachable",
-    // The limit of the test's process.
-    "lowered connections_max",
 ];
 /// The error with which a removed member ends.
 const EXPECTED_ERROR: &str = "was removed from the cluster; a new member needs";

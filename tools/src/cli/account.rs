@@ -17,10 +17,15 @@ pub(super) enum Account {
     Create {
         /// Name for logins, unique in the association.
         name: String,
+        /// Role that supplies the defaults of all other options.
+        /// partner, colleague, auditor, administrator and device are built in. Folders are added to those of the role.
+        #[arg(long, value_name = "NAME")]
+        role: Option<String>,
         /// RO: read; RW: read and write; WO: upload new files, and see nothing else.
-        #[arg(long, default_value = "RW", value_parser = access)]
-        access: Access,
-        /// Root directory; the account sees nothing outside it [default: /NAME].
+        /// [default without a role: RW]
+        #[arg(long, value_parser = access)]
+        access: Option<Access>,
+        /// Root directory; the account sees nothing outside it [default without a role: /NAME].
         #[arg(long, value_name = "DIR")]
         root: Option<String>,
         #[command(flatten)]
@@ -50,6 +55,9 @@ pub(super) enum Account {
         /// New name for logins.
         #[arg(long, value_name = "NAME")]
         rename: Option<String>,
+        /// New role, which replaces rights, folders and scopes. "" ends the role, and keeps all values.
+        #[arg(long, value_name = "NAME")]
+        role: Option<String>,
         /// RO: read; RW: read and write; WO: upload new files, and see nothing else.
         #[arg(long, value_parser = access)]
         access: Option<Access>,
@@ -133,6 +141,7 @@ impl Account {
         match self {
             Self::Create {
                 name,
+                role,
                 access,
                 root,
                 credentials,
@@ -142,10 +151,12 @@ impl Account {
                 client_options,
                 association,
             } => {
+                let role = role.clone().filter(|role| !role.is_empty());
                 let account = AccountValues {
                     username: Some(name.clone()),
-                    access_rights: Some(*access),
-                    chroot: root.clone().or_else(|| Some(format!("/{name}"))),
+                    access_rights: access.or(role.is_none().then_some(Access::ReadWrite)),
+                    chroot: root.clone().or(role.is_none().then(|| format!("/{name}"))),
+                    role,
                     description: description.clone(),
                     limits: limits.change(),
                     restrictions: restrictions.clone(),
@@ -159,6 +170,7 @@ impl Account {
             Self::Update {
                 name,
                 rename,
+                role,
                 access,
                 root,
                 credentials,
@@ -171,6 +183,7 @@ impl Account {
             } => {
                 let change = AccountValues {
                     username: rename.clone(),
+                    role: role.clone(),
                     access_rights: *access,
                     chroot: root.clone(),
                     description: description.clone(),

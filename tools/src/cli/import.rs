@@ -15,6 +15,22 @@ use crate::output::CommandOutput;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Import {
+    /// Create accounts from a spreadsheet, all or none. Names that exist already are skipped.
+    ///
+    /// The file is CSV with a header. Its columns are username and, if you need them, role, email, description,
+    /// chroot, password and rsaKey. An account without a password or key awaits an invitation.
+    Csv {
+        /// CSV file, as Excel or LibreOffice saves it.
+        file: PathBuf,
+        /// Role of the rows that name none, such as partner.
+        #[arg(long, value_name = "NAME")]
+        role: Option<String>,
+        /// Show what would be created, and create nothing.
+        #[arg(long)]
+        dry_run: bool,
+        #[command(flatten)]
+        association: AssociationArg,
+    },
     /// Import a directory of files with their times. Run it where the files are.
     /// It can be repeated: files that are there already are skipped.
     Files {
@@ -116,6 +132,15 @@ impl AccountImport {
 impl Import {
     pub(super) fn run(&self, client: &AdminClient, cli: &Cli) -> Result<CommandOutput, String> {
         match self {
+            Self::Csv {
+                file,
+                role,
+                dry_run,
+                association,
+            } => {
+                let association = client.association_key(association.name())?;
+                client.import_sheet(association, file, role.as_deref(), *dry_run)
+            }
             Self::Files {
                 directory,
                 options,

@@ -10,6 +10,7 @@ mod passwd;
 mod rights;
 mod sftpgo;
 mod sftpgo_filters;
+mod sheet;
 mod vsftpd;
 mod vsftpd_conf;
 
@@ -21,8 +22,7 @@ use std::path::{Component, Path};
 use filegrid_common::clock::now_ms;
 use filegrid_common::limits::ACCOUNT_KEYS_MAX_COUNT;
 use filegrid_common::registry::{
-    Access, AccountLogins, FileRights, Limits, LimitsChange, NewAccount, Registry, RegistryCommand,
-    Restrictions, Rights,
+    Access, FileRights, Limits, LimitsChange, NewAccount, Registry, RegistryCommand, Rights,
 };
 use filegrid_common::{imported_hash, public_keys, text_file};
 use filegrid_tree::AssociationId;
@@ -293,7 +293,7 @@ impl OldAccount {
             access_rights: Some(self.access),
             chroot: Some(root?),
             rsa_key: (!keys.is_empty()).then_some(keys),
-            description: Some(self.description.clone()),
+            description: Some(text_file::one_line(&self.description)),
             enabled: Some(self.is_enabled),
             limits: self.limits.clone(),
             restrictions,
@@ -449,16 +449,8 @@ impl AccountRules {
                 rsa_key: account.rsa_key.clone(),
                 description: text(&account.description),
                 enabled: true,
-                publish_unconfirmed: false,
-                create_parents: false,
-                allow_sha1: false,
-                convert_ascii: false,
-                trust_close_notify: false,
-                restrictions: Restrictions::default(),
-                created_at: None,
-                created_by: None,
                 limits: Limits::default().with(&account.limits),
-                logins: AccountLogins::default(),
+                ..NewAccount::default()
             },
         };
         match self.registry.apply(&create) {

@@ -147,7 +147,7 @@ fn explain(lines: &[Line<'_>], machine: &Machine) -> String {
         machine.sha_support()
     );
     text.push_str(if lines.iter().any(|line| line.rate != line.reply_rate) {
-        "For every server, an upload counts until its bytes are on the disk.\n"
+        "For every server, an upload counts until its bytes are on the disk, even if the server has replied earlier.\n"
     } else {
         "An upload counts until the reply, even if its bytes are not yet on the disk.\n"
     });
@@ -164,7 +164,7 @@ fn explain(lines: &[Line<'_>], machine: &Machine) -> String {
     }
     if peers.iter().any(|peer| peer.flushes_content_only) {
         text.push_str(
-            "† This server flushes the content of an upload before it replies, but not its name.\n",
+            "† This server flushes an upload's content before it replies, but a power cut can lose its name.\n",
         );
     }
     text
@@ -181,8 +181,8 @@ fn burst_sentence(lines: &[Line<'_>]) -> Option<String> {
         format!("{least} to {most}")
     };
     Some(format!(
-        "The best server without a flush absorbs a burst of these uploads into memory {range} times as fast as\n\
-         filegrid stores it."
+        "Timed only until the reply, the fastest server without a flush reaches {range} times as much as\n\
+         filegrid."
     ))
 }
 
@@ -272,8 +272,8 @@ mod tests {
         ];
         all[3].entries[1].flushes_content_only = true;
         let sentence = |rows: &[RowResults]| burst_sentence(&lines(rows));
-        assert!(sentence(&all).unwrap().contains("memory 1.3 to 2.5 times"));
-        assert!(sentence(&all[1..]).unwrap().contains("memory 2.5 times"));
+        assert!(sentence(&all).unwrap().contains("reaches 1.3 to 2.5 times"));
+        assert!(sentence(&all[1..]).unwrap().contains("reaches 2.5 times"));
         assert_eq!(sentence(&all[2..]), None);
     }
 

@@ -181,10 +181,12 @@ fn table(rows: &[RowResults]) -> String {
     }
     for measured in rows {
         for entry in &measured.entries {
-            if let Some(why) = &entry.failed {
-                // The results keep the whole end of a server's log.
-                let (column, why) = (measured.row.column, why.lines().last().unwrap_or_default());
-                let _ = write!(text, "\n{} failed ({column}): `{why}`\n", entry.server);
+            if entry.failed.is_some() {
+                let _ = write!(
+                    text,
+                    "\n{} has no figure for {}, because its run failed. The saved results contain the error.\n",
+                    entry.server, measured.row.column
+                );
             }
         }
     }
@@ -243,7 +245,7 @@ pub(crate) mod tests {
         measured.entries.push(broken);
         let text = tables(&[measured]);
         assert!(
-            text.contains("broken failed (upload): `wrong content`") && !text.contains("| broken"),
+            text.contains("broken has no figure for upload") && !text.contains("| broken"),
             "{text}"
         );
     }

@@ -3,13 +3,13 @@
 use filegrid_auth::{Principal, is_inside};
 use filegrid_base::error::Error;
 use filegrid_common::registry::{Account, AccountChange, Edit, LoginChange, ProviderIdentity};
-use filegrid_oidc::ProviderSettings;
+use filegrid_providers::ProviderSettings;
 use filegrid_tree::TreePath;
 
 use super::guards::CallerGuards;
 use super::request::{AccountRequest, unknown_password};
 use crate::Api;
-use crate::resources::settings_of;
+use crate::resources::acting_settings;
 
 /// New person of an account, or none.
 pub(super) struct Binding {
@@ -79,10 +79,11 @@ impl Api {
             ));
         }
         // The rules then give the account their rights on its directory.
-        let settings = settings_of::<ProviderSettings>(&provider)?;
+        let settings = acting_settings(&self.registrar.current(), &provider)?;
         caller.require_grantable(settings.needed_scopes())?;
         let directory_name = settings.name_in_root(&TreePath::from_walk(&provider.root), &account.chroot);
-        let (issuer, subject) = (settings.issuer, subject.unwrap_or_default());
+        let issuer = settings.issuer_of_people().to_owned();
+        let subject = subject.unwrap_or_default();
         let registry = self.registrar.current();
         let mut others = registry
             .association_state(account.association)

@@ -8,8 +8,8 @@ use filegrid_auth::Principal;
 use filegrid_base::error::Error;
 use filegrid_base::error_code::ErrorCode;
 use filegrid_common::registry::{
-    Account, AccountChange, ApiUser, Edit, Guards, Limits, LoginChange, NewAccount, Registry, Restrictions,
-    Scope, Scopes,
+    Account, AccountChange, AccountValues, ApiUser, Edit, Guards, LoginChange, NewAccount, Registry,
+    Restrictions, Scope, Scopes,
 };
 
 /// Present guards of a caller.
@@ -127,20 +127,37 @@ impl CallerGuards {
         Ok((new != old).then(|| Box::new(new)))
     }
 
-    /// Checks a rule by which a provider creates managers. The provider checks its own second factors.
+    /// Checks a rule by which a provider creates managers.
     ///
     /// # Errors
     ///
     /// [`Error::Forbidden`], which names the field.
-    pub(crate) fn check_rule(&self, limits: Limits) -> Result<(), Error> {
-        let mut granted = Guards {
-            limits,
-            require_totp: true,
-            ..Guards::default()
-        };
-        // Such an account has no password, so SSH needs the provider's login for each key.
-        granted.restrictions.require_key_and_password = true;
+    pub(crate) fn check_rule(&self, values: &AccountValues, is_directory: bool) -> Result<(), Error> {
+        let mut granted = Guards::from(values);
+        if !is_directory {
+            // Single sign-on checks its own second factors. Without a password, SSH needs that login for each key.
+            granted.require_totp = true;
+            granted.restrictions.require_key_and_password = true;
+        }
         refuse(granted.looser_than(&self.0).next())
+    }
+
+    /// Checks the edit of a role like that of an account, so that it also holds for future accounts.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Forbidden`], which names the field.
+    pub(crate) fn check_role(&self, old: Option<&AccountValues>, new: &AccountValues) -> Result<(), Error> {
+        let mut own = self.0.clone();
+        // A role has no end date.
+        own.restrictions.expires_at = None;
+        let old = old.cloned().unwrap_or_else(|| {
+            let mut values = AccountValues::default();
+            values.limits = own.limits.clone();
+            values.restrictions = own.restrictions.clone();
+            values
+        });
+        Self(own).check_values(&old, new, false)
     }
 
     /// Checks that the caller may delete or release the account of a provider.
@@ -188,27 +205,24 @@ impl CallerGuards {
     ///
     /// [`Error::Forbidden`], which names the field.
     pub(super) fn check_change(&self, account: &Account, change: &AccountChange) -> Result<(), Error> {
-        let (old, mut scopes) = (Guards::from(account), account.logins.scopes);
-        let mut new = Guards {
-            limits: old.limits.with(&change.limits),
-            restrictions: old.restrictions.with(&change.restrictions),
-            require_totp: old.require_totp,
-        };
-        for step in &change.logins {
-            if let LoginChange::Scopes(granted) = step {
-                scopes = *granted;
-            } else if let LoginChange::RequireTotp(is_required) = step {
-                new.require_totp = *is_required;
-            }
-        }
-        let own = if manages(scopes) || manages(account.logins.scopes) {
+        let old = AccountValues::from(account);
+        self.check_values(&old, &old.with(change), sets_credentials(account, change))
+    }
+
+    fn check_values(
+        &self,
+        old: &AccountValues,
+        new: &AccountValues,
+        has_credentials: bool,
+    ) -> Result<(), Error> {
+        let own = if manages(new.scopes) || manages(old.scopes) {
             self.0.clone()
         } else {
             self.for_everybody()
         };
-        let gains_scopes = scopes.and(account.logins.scopes) != scopes;
-        let counts_all = sets_credentials(account, change) || gains_scopes;
-        let loosened: Vec<_> = new.looser_than(&old).collect();
+        let counts_all = has_credentials || new.scopes.and(old.scopes) != new.scopes;
+        let new = Guards::from(new);
+        let loosened: Vec<_> = new.looser_than(&old.into()).collect();
         refuse(
             new.looser_than(&own)
                 .find(|field| counts_all || loosened.contains(field)),

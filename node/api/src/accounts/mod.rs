@@ -4,9 +4,12 @@
 
 mod app_passwords;
 mod binding;
+mod checks;
 mod folders;
 mod guards;
+pub(crate) mod import;
 pub(crate) mod invitations;
+pub(crate) mod membership;
 pub(crate) mod request;
 mod restrictions;
 mod search;
@@ -22,26 +25,26 @@ use filegrid_base::fair_queue::{Party, Slice};
 use filegrid_base::limits::PATH_MAX_BYTES;
 use filegrid_common::cluster_version::Level;
 use filegrid_common::registry::{
-    Access, Account, AccountChange, AccountLogins, Edit, FileRights, FileRightsChange, Limits, LoginChange,
-    NewAccount, ObjectId, Registry, RegistryCommand, RestrictionsChange, Rights, Scopes,
+    Access, Account, AccountLogins, Limits, ObjectId, Registry, RegistryCommand, Scopes,
 };
 use filegrid_http::exchange::Exchange;
 use filegrid_tree::{AssociationId, PathError, TreePath};
 use serde::Serialize;
 use uuid::Uuid;
 
-use self::guards::sets_credentials;
+use self::checks::{check_change, check_new};
 use self::invitations::OpenInvitationJson;
+use self::membership::{MembershipJson, RoleChange, TakenPaths};
 use self::request::{AccountRequest, create, missing_field};
-use crate::control::{is_empty, require_control};
+use crate::control::require_control;
 use crate::dependents::{is_preview, stopped_by};
 use crate::request::body;
 use crate::response::OK;
 use crate::response::json_array::JsonArray;
 use crate::{Api, shown_root};
 
+pub(crate) use self::checks::{Creator, opens_files};
 pub(crate) use self::folders::FileRightsJson;
-use self::folders::{inherit_restrictions, refuse_redirection, require_file_rights, require_file_scopes};
 pub(crate) use self::guards::CallerGuards;
 pub(crate) use self::restrictions::RestrictionsJson;
 pub(crate) use self::search::SEARCH_QUERY;
@@ -55,6 +58,8 @@ struct AccountJson<'a> {
     username: &'a str,
     access_rights: Access,
     chroot: String,
+    #[serde(flatten, skip_serializing_if = "Option::is_none")]
+    membership: Option<MembershipJson<'a>>,
     #[serde(flatten)]
     file_rights: FileRightsJson,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -134,6 +139,8 @@ pub(crate) struct LoginsJson {
     has_totp: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     provider: Option<Uuid>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    closed_by_provider: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     email: Option<String>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -150,6 +157,8 @@ impl From<&AccountLogins> for LoginsJson {
             email: logins.email.clone(),
             must_change_password: logins.must_change_password,
             provider: logins.identity.as_ref().map(|person| person.provider),
+            closed_by_provider: (logins.identity.as_ref())
+                .is_some_and(|person| person.confirmed_at.is_none() && person.granted.is_some()),
         }
     }
 }
@@ -174,10 +183,13 @@ impl Api {
         check_new(&principal, &mut request)?;
         request.await_invitation()?;
         let password_hash = request.hash_password(&self.registrar, association).await?;
-        let mut account = request.into_new(password_hash, &exchange.author())?;
-        limit_to_caller(&principal, &mut account)?;
-        CallerGuards::of(&self.registrar.current(), &principal)?.pass_on(&mut account)?;
         let before = self.registrar.current();
+        let mut creator = Creator {
+            caller: Some(&principal),
+            author: exchange.author(),
+            taken: TakenPaths::new(&before, association),
+        };
+        let account = creator.plan(request, password_hash, None)?;
         let id = create(&self.registrar, association, account, exchange.author()).await?;
         let (folders, files) = (self.admin.folder_creator(), exchange.files()?);
         folders
@@ -247,25 +259,20 @@ impl Api {
         // Null changes nothing here.
         request.password = request.password.filter(Option::is_some);
         request.rsa_key = request.rsa_key.filter(Option::is_some);
-        let is_opening = opens_files(&request, &account.logins);
         request.resolve_paths(&principal)?;
         let association = account.association;
         let binding = self.binding(&principal, &account, &mut request)?;
         let password_hash = request.hash_password(&self.registrar, association).await?;
+        let role = RoleChange::of(&self.registrar.current(), &account, &mut request)?;
         let mut change = request.into_change(password_hash, &account.logins)?;
+        // With a role, its next editor gives the account further rights.
+        let is_opening = opens_files(&change, &account.logins) || matches!(role, RoleChange::Joins(_));
+        role.expand(&account, &mut change);
         if let Some(binding) = binding {
             binding.add_to(&mut change);
         }
-        check_new_rights(&self.grantor(&principal, id), &account, &mut change, is_opening)?;
-        let guards = CallerGuards::of(&self.registrar.current(), &principal)?;
-        check_change((&principal, &guards), &account, &change)?;
-        let is_empty = |path: &TreePath| is_empty(&self.gate, &principal, path);
-        refuse_redirection(&principal, (&account, &change), &is_empty)?;
-        guards.pin(&principal, &account, &mut change);
-        let access = change.access.unwrap_or(account.access);
-        let rights = rights_after(&account, &change);
-        let view = rights.view(access, change.chroot.as_ref().unwrap_or(&account.chroot))?;
-        folders::refuse_opening(self, &principal, &account, &view)?;
+        self.check_update(&principal, &account, &mut change, is_opening)?;
+        role.settle(&account, &mut change);
         let command = RegistryCommand::UpdateAccount {
             association,
             id,
@@ -302,17 +309,6 @@ impl Api {
         let command = RegistryCommand::DeleteAccount { association, id };
         self.registrar.submit_by(exchange.author(), command).await?;
         self.json(exchange, 200, OK.to_vec()).await
-    }
-
-    /// Returns the caller with the rights that it may give to an account.
-    ///
-    /// A caller that removes a folder of its own gets the covered name back, if nothing is stored there.
-    fn grantor(&self, caller: &Principal, account: u64) -> Principal {
-        let mut grantor = caller.clone();
-        if let Some(view) = grantor.view.as_mut().filter(|_| caller.account == Some(account)) {
-            *view = Arc::new(view.uncovered(|path| is_empty(&self.gate, caller, path)));
-        }
-        grantor
     }
 
     /// Returns an account, if the caller may see it and has its rights in the caller's folders.
@@ -369,120 +365,6 @@ pub(crate) fn parse_root(principal: &Principal, field: &str, text: &str) -> Resu
     Ok(joined)
 }
 
-/// Checks the scopes for a new account before its password is hashed, and resolves its paths.
-fn check_new(caller: &Principal, request: &mut AccountRequest) -> Result<(), Error> {
-    let rights = request
-        .rights
-        .apply_to(None)
-        .or(request.access_rights.map(Rights::from));
-    require_file_scopes(caller, rights.unwrap_or_default())?;
-    caller.require_grantable(request.scopes.unwrap_or_default())?;
-    request.resolve_paths(caller)
-}
-
-/// Gives a new account the restrictions of the caller's folders, and refuses any further right.
-fn limit_to_caller(caller: &Principal, account: &mut NewAccount) -> Result<(), Error> {
-    let root = (account.access, account.chroot.as_str());
-    inherit_restrictions(caller, root, &mut account.file_rights)?;
-    require_file_rights(caller, root, &account.file_rights)?;
-    require_control(
-        caller,
-        &account.file_rights.view(root.0, root.1)?,
-        account.logins.scopes,
-    )
-}
-
-/// Returns the rights that `account` has once `change` applies.
-fn rights_after(account: &Account, change: &AccountChange) -> FileRights {
-    let new_access = change.access.filter(|new| *new != account.access);
-    account.file_rights.with(&change.file_rights, new_access)
-}
-
-/// Works like [`limit_to_caller`] for a change that gives further rights, or that `is_opening`.
-fn check_new_rights(
-    caller: &Principal,
-    account: &Account,
-    change: &mut AccountChange,
-    is_opening: bool,
-) -> Result<(), Error> {
-    let root = (
-        change.access.unwrap_or(account.access),
-        change.chroot.as_ref().unwrap_or(&account.chroot).as_str(),
-    );
-    let mut rights = rights_after(account, change);
-    if account.logins.identity.is_some()
-        && change.file_rights != FileRightsChange::default()
-        && rights != account.file_rights
-    {
-        let detail =
-            "Folders: the rules of the provider set the Rights and Folders of this account; change those";
-        return Err(Error::BadRequest(detail.to_owned()));
-    }
-    let gains = account
-        .view()?
-        .first_excess_of(&rights.view(root.0, root.1)?)
-        .is_some();
-    if !is_opening && !gains {
-        // A manager that loses a folder gains control there.
-        return require_control(caller, &rights.view(root.0, root.1)?, account.logins.scopes);
-    }
-    if gains && caller.view.is_some() {
-        inherit_restrictions(caller, root, &mut rights)?;
-        change.file_rights = rights.clone().into();
-    }
-    require_file_rights(caller, root, &rights)?;
-    let granted = change.logins.iter().find_map(|step| match step {
-        LoginChange::Scopes(scopes) => Some(*scopes),
-        _ => None,
-    });
-    let scopes = granted.unwrap_or(account.logins.scopes);
-    require_control(caller, &rights.view(root.0, root.1)?, scopes)?;
-    caller.require_grantable(scopes)
-}
-
-/// Checks that a change gives the caller neither the rights of the account, nor looser guards.
-fn check_change(
-    (caller, guards): (&Principal, &CallerGuards),
-    account: &Account,
-    change: &AccountChange,
-) -> Result<(), Error> {
-    if sets_credentials(account, change) {
-        // Also those that the same change removes: its owner may get them back, and the password would stay.
-        require_file_rights(caller, (account.access, &account.chroot), &account.file_rights)?;
-        caller.require_grantable(account.logins.scopes)?;
-        require_control(caller, &account.view()?, account.logins.scopes)?;
-        if caller.account == Some(account.id) {
-            caller.require_fresh_login()?;
-        }
-    }
-    guards.check_change(account, change)
-}
-
-/// Returns true if a change may give somebody access to files.
-///
-/// That is any change but a new description or limit, disabling the account, or removing a password, a key or a
-/// right. Other networks, restrictions and SHA-1 count: they may let somebody in who has the password or a key.
-fn opens_files(request: &AccountRequest, old: &AccountLogins) -> bool {
-    let opens = |change: &LoginChange| match change {
-        LoginChange::Scopes(scopes) => scopes.and(old.scopes) != *scopes,
-        LoginChange::SelfService(false)
-        | LoginChange::Email(None)
-        | LoginChange::MustChangePassword(true) => false,
-        _ => true,
-    };
-    let sets = |text: &Option<Option<String>>| matches!(text, Some(Some(text)) if !text.is_empty());
-    request.username.is_some()
-        || request.access_rights.is_some()
-        || request.chroot.is_some()
-        || sets(&request.password)
-        || sets(&request.rsa_key)
-        || request.enabled == Some(true)
-        || request.allow_sha1 == Some(true)
-        || request.allowed_networks != Edit::Keep
-        || request.restrictions() != RestrictionsChange::default()
-        || request.login_changes(old).iter().any(opens)
-}
-
 fn describe<'a>(registry: &Registry, caller: &Principal, account: &'a Account) -> AccountJson<'a> {
     AccountJson {
         id: account.id,
@@ -490,6 +372,7 @@ fn describe<'a>(registry: &Registry, caller: &Principal, account: &'a Account) -
         access_rights: account.access,
         chroot: shown_root(caller, &account.chroot).unwrap_or_default(),
         file_rights: FileRightsJson::new(&account.file_rights, |path| shown_root(caller, path)),
+        membership: MembershipJson::of(account),
         last_login_at: account.last_login_at,
         invitation: OpenInvitationJson::of(account, Some(caller)),
         description: Some(&account.description),

@@ -9,9 +9,9 @@ use filegrid_base::error::Error;
 use filegrid_common::credentials::random_text;
 use filegrid_common::public_keys;
 use filegrid_common::registry::{
-    Access, AccountChange, AccountLogins, AccountProtocol, Author, Edit, FileRights, FileRightsChange,
-    Limits, LimitsChange, LoginChange, NewAccount, Outcome, Registry, RegistryCommand, Restrictions,
-    RestrictionsChange, Rights, Scopes,
+    Access, AccountChange, AccountLogins, AccountProtocol, Author, Edit, FOLDER_FIELD, FieldSet, FileRights,
+    FileRightsChange, Limits, LimitsChange, LoginChange, NewAccount, Outcome, Registry, RegistryCommand,
+    Restrictions, RestrictionsChange, Rights, Scopes,
 };
 use filegrid_tree::AssociationId;
 use serde::Deserialize;
@@ -35,21 +35,24 @@ pub(crate) struct AccountRequest {
     pub(crate) username: Option<String>,
     pub(crate) access_rights: Option<Access>,
     pub(crate) chroot: Option<String>,
+    /// Name of the role; null or an empty text for none.
+    #[serde(deserialize_with = "body::nullable")]
+    pub(super) role: Option<Option<String>>,
     #[serde(deserialize_with = "body::nullable")]
     pub(crate) password: Option<Option<String>>,
     /// Hash of the password by another server, instead of the password.
     pub(crate) password_hash: Option<String>,
     #[serde(deserialize_with = "body::nullable")]
     pub(crate) rsa_key: Option<Option<String>>,
-    description: Option<String>,
+    pub(super) description: Option<String>,
     #[serde(deserialize_with = "body::flag")]
-    pub(crate) enabled: Option<bool>,
+    enabled: Option<bool>,
     #[serde(deserialize_with = "body::flag")]
     publish_unconfirmed: Option<bool>,
     #[serde(deserialize_with = "body::flag")]
     create_parents: Option<bool>,
     #[serde(deserialize_with = "body::flag")]
-    pub(super) allow_sha1: Option<bool>,
+    allow_sha1: Option<bool>,
     #[serde(deserialize_with = "body::flag")]
     convert_ascii: Option<bool>,
     #[serde(deserialize_with = "body::flag")]
@@ -61,7 +64,7 @@ pub(crate) struct AccountRequest {
     #[serde(deserialize_with = "body::number_edit")]
     max_sessions: Edit<u32>,
     #[serde(deserialize_with = "body::list_edit")]
-    pub(crate) allowed_networks: Edit<Vec<String>>,
+    allowed_networks: Edit<Vec<String>>,
     #[serde(deserialize_with = "body::number_edit")]
     upload_bytes_per_second: Edit<u64>,
     #[serde(deserialize_with = "body::number_edit")]
@@ -87,7 +90,7 @@ pub(crate) struct AccountRequest {
     #[serde(deserialize_with = "body::nullable")]
     pub(super) folders: Option<Option<Vec<FolderJson>>>,
     #[serde(deserialize_with = "body::nullable")]
-    email: Option<Option<String>>,
+    pub(super) email: Option<Option<String>>,
     #[serde(deserialize_with = "body::flag")]
     must_change_password: Option<bool>,
     /// True for a new account that gets its password by an invitation.
@@ -117,6 +120,7 @@ pub(crate) struct AccountRequest {
     created_by: IgnoredAny,
     managed_by: IgnoredAny,
     warnings: IgnoredAny,
+    overrides: IgnoredAny,
 }
 
 impl AccountRequest {
@@ -202,6 +206,44 @@ impl AccountRequest {
         })
     }
 
+    /// Returns the fields of a role that the request has, with each of its folders.
+    pub(super) fn named_fields(&self) -> Result<FieldSet, Error> {
+        let fields = [
+            (
+                "accessRights",
+                self.access_rights.is_some() || matches!(self.rights, Edit::Set(_)),
+            ),
+            ("scopes", self.scopes.is_some()),
+            ("maxBytes", self.max_bytes != Edit::Keep),
+            ("maxFiles", self.max_files != Edit::Keep),
+            ("maxSessions", self.max_sessions != Edit::Keep),
+            ("allowedNetworks", self.allowed_networks != Edit::Keep),
+            ("uploadBytesPerSecond", self.upload_bytes_per_second != Edit::Keep),
+            (
+                "downloadBytesPerSecond",
+                self.download_bytes_per_second != Edit::Keep,
+            ),
+            ("protocols", self.protocols != Edit::Keep),
+            ("allowedNames", self.allowed_names != Edit::Keep),
+            ("deniedNames", self.denied_names != Edit::Keep),
+            ("strictNames", self.strict_names.is_some()),
+            ("requireKeyAndPassword", self.require_key_and_password.is_some()),
+            ("allowSharing", self.allow_sharing.is_some()),
+            ("allowPurging", self.allow_purging.is_some()),
+            ("selfService", self.self_service.is_some()),
+            ("requireTotp", self.require_totp.is_some()),
+            ("publishUnconfirmed", self.publish_unconfirmed.is_some()),
+            ("createParents", self.create_parents.is_some()),
+            ("allowSha1", self.allow_sha1.is_some()),
+            ("convertAscii", self.convert_ascii.is_some()),
+            ("trustCloseNotify", self.trust_close_notify.is_some()),
+        ];
+        let named = fields.into_iter().filter(|(_, is_named)| *is_named);
+        let folders = self.file_rights()?.folders.into_iter().flatten();
+        let folders = folders.map(|folder| format!("{FOLDER_FIELD}{}", folder.name));
+        Ok(named.map(|(name, _)| name.to_owned()).chain(folders).collect())
+    }
+
     /// Returns a new account, with defaults for the absent fields.
     pub(crate) fn into_new(self, password_hash: Edit, author: &Author) -> Result<NewAccount, Error> {
         self.refuse_binding(None)?;
@@ -235,13 +277,14 @@ impl AccountRequest {
             limits: Limits::default().with(&change.limits),
             restrictions: Restrictions::default().with(&change.restrictions),
             logins,
+            role_revision: 0,
         })
     }
 
     /// Returns the changes of logins and scopes.
     ///
     /// A client that sends a response back has none, so that still works while the cluster is being upgraded.
-    pub(super) fn login_changes(&self, old: &AccountLogins) -> Vec<LoginChange> {
+    fn login_changes(&self, old: &AccountLogins) -> Vec<LoginChange> {
         let changes = [
             self.scopes
                 .filter(|new| *new != old.scopes)
@@ -266,7 +309,7 @@ impl AccountRequest {
         changes.into_iter().flatten().collect()
     }
 
-    pub(super) fn restrictions(&self) -> RestrictionsChange {
+    fn restrictions(&self) -> RestrictionsChange {
         RestrictionsChange {
             expires_at: self.expires_at.clone(),
             protocols: self.protocols.clone(),

@@ -11,12 +11,13 @@ use filegrid_tree::TreePath;
 use serde::Serialize;
 
 use super::{AccountJson, describe};
+use crate::grants::Grants;
 use crate::limits::ACCOUNTS_PAGE_COUNT;
 use crate::request::query;
 use crate::{Api, shown_root};
 
 /// Parameters of the route.
-pub(crate) const SEARCH_QUERY: &[&str] = &["match", "id", "sort", "cursor"];
+pub(crate) const SEARCH_QUERY: &[&str] = &["match", "id", "role", "sort", "cursor"];
 
 #[derive(Serialize)]
 struct FoundJson<'a> {
@@ -75,12 +76,19 @@ impl Api {
         );
         let part = query::last(head, "match")?.unwrap_or_default().to_lowercase();
         let order = query::last(head, "sort")?.unwrap_or_else(|| "username".to_owned());
+        let role = query::last(head, "role")?;
+        let grants = Grants::of(&registry, principal.association)?;
+        // An empty name finds the accounts without a role.
+        let has_role = |account: &Account| {
+            let own = || grants.role_of(account).unwrap_or_default();
+            role.as_ref().is_none_or(|role| role.eq_ignore_ascii_case(own()))
+        };
         let state = registry.association_state(principal.association);
         let mut found = Vec::new();
         for account in state
             .into_iter()
             .flat_map(|state| state.accounts())
-            .filter(|account| id.is_none_or(|id| id == account.id))
+            .filter(|account| id.is_none_or(|id| id == account.id) && has_role(account))
         {
             files.pace().await?;
             let Some(root) = shown_root(&principal, &account.chroot) else {

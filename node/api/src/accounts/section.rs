@@ -4,16 +4,20 @@ use filegrid_auth::{Scope, is_inside};
 use filegrid_base::error::Error;
 use filegrid_common::cluster_version::Level;
 use filegrid_common::registry::{
-    Account, AccountChange, AccountLogins, Edit, LoginChange, NewAccount, ObjectId, Registry,
-    RegistryCommand, Row,
+    Account, AccountChange, AccountLogins, Edit, FOLDER_FIELD, Grant, LoginChange, Membership,
+    MembershipChange, NewAccount, ObjectId, Registry, RegistryCommand, Row,
 };
+use filegrid_tree::AssociationId;
 use futures::future::LocalBoxFuture;
 use serde_json::{Value, json};
 
+use super::checks::{check_change, check_new};
 use super::folders::{refuse_opening, refuse_redirection};
+use super::membership::TakenPaths;
 use super::request::AccountRequest;
-use super::{CallerGuards, FileRightsJson, RestrictionsJson, check_change, check_new, limit_to_caller};
+use super::{CallerGuards, Creator, FileRightsJson, RestrictionsJson};
 use crate::configurations::section::{Draft, Section, SectionContext, WantedObject, foreign_row};
+use crate::request::field_names::field_names;
 use crate::request::json;
 use crate::resources::{Fields, write_fields};
 use crate::response::to_json;
@@ -39,7 +43,7 @@ impl Section for AccountSection {
         &[PASSWORD]
     }
 
-    fn new_id(&self) -> ObjectId {
+    fn new_id(&self, _: AssociationId, _: &str) -> ObjectId {
         ObjectId::NEW_ACCOUNT
     }
 
@@ -85,6 +89,9 @@ impl Section for AccountSection {
         fields.extend(write_fields(&super::LoginsJson::from(&settings))?);
         // A tool that compares an old account with its document must find no new field.
         fields.extend(write_fields(&super::ClientOptionsJson::of(account, Level::BASE))?);
+        if let Some(membership) = &account.logins.membership {
+            keep_overrides(&mut fields, membership);
+        }
         Ok(fields)
     }
 
@@ -144,6 +151,42 @@ impl Section for AccountSection {
     }
 }
 
+/// Replaces the fields that follow an account's role by the role's name.
+fn keep_overrides(fields: &mut Fields, Membership { role, overrides, .. }: &Membership) {
+    for name in field_names::<Grant>() {
+        let is_override = overrides.contains(if *name == "rights" { "accessRights" } else { *name });
+        match *name {
+            "chroot" => {}
+            "folders" => {
+                let is_own = |folder: &Value| {
+                    let name = folder.get("name").and_then(Value::as_str).unwrap_or_default();
+                    overrides.contains(&format!("{FOLDER_FIELD}{name}"))
+                };
+                if let Some(Value::Array(mut folders)) = fields.remove(*name) {
+                    folders.retain(is_own);
+                    fields.extend((!folders.is_empty()).then(|| ((*name).to_owned(), folders.into())));
+                }
+            }
+            _ if !is_override => drop(fields.remove(*name)),
+            "rights" => {}
+            // Responses omit default values, but here a missing field would follow the role.
+            _ => drop(fields.entry(*name).or_insert_with(|| default_of(name))),
+        }
+    }
+    fields.insert("role".to_owned(), role.as_str().into());
+}
+
+/// Returns the value of a field in an account that has not set it.
+fn default_of(field: &str) -> Value {
+    match field {
+        "allowSharing" | "allowPurging" => true.into(),
+        "scopes" => "".into(),
+        "protocols" | "allowedNames" | "deniedNames" | "allowedNetworks" => json!([]),
+        _ if field.starts_with("max") || field.ends_with("PerSecond") => Value::Null,
+        _ => false.into(),
+    }
+}
+
 fn draft(context: &SectionContext<'_>, mut object: WantedObject<'_>) -> Result<Draft, Error> {
     let (principal, association) = (context.principal, context.principal.association);
     // Also without a change: otherwise a dry run would let a reader try passwords.
@@ -166,16 +209,21 @@ fn draft(context: &SectionContext<'_>, mut object: WantedObject<'_>) -> Result<D
         other => other,
     };
     let trust_close_notify = request.trust_close_notify;
-    let mut account = request.into_new(password_hash.clone(), &context.exchange.author())?;
-    limit_to_caller(principal, &mut account)?;
-    let guards = CallerGuards::of(&context.api.registrar.current(), principal)?;
-    let command = match object.old {
-        None => {
-            guards.pass_on(&mut account)?;
-            RegistryCommand::CreateAccount { association, account }
-        }
-        Some(Row::Account(old)) => {
-            guards.keep_inherited(old, &mut account);
+    let old = match object.old {
+        None => None,
+        Some(Row::Account(old)) => Some(old),
+        Some(_) => return Err(foreign_row()),
+    };
+    let mut creator = Creator {
+        caller: Some(principal),
+        author: context.exchange.author(),
+        taken: TakenPaths::new(object.planned, association),
+    };
+    let account = creator.plan(request, password_hash.clone(), old)?;
+    let command = match old {
+        None => RegistryCommand::CreateAccount { association, account },
+        Some(old) => {
+            let guards = CallerGuards::of(object.planned, principal)?;
             let change = AccountChange {
                 // An old account keeps its trust unless the document has the field.
                 trust_close_notify: trust_close_notify.or(old.trust_close_notify.map(|_| false)),
@@ -189,7 +237,6 @@ fn draft(context: &SectionContext<'_>, mut object: WantedObject<'_>) -> Result<D
                 change,
             }
         }
-        Some(_) => return Err(foreign_row()),
     };
     Ok(Draft {
         sets_secrets: object.has_new_secrets,
@@ -203,7 +250,14 @@ fn replacement(old: &Account, account: NewAccount, password_hash: Edit) -> Accou
     let email = Some(account.logins.email).filter(|new| *new != old.logins.email);
     // Otherwise each apply would repeat a duty that the owner has fulfilled.
     let must_change = account.logins.must_change_password && matches!(password_hash, Edit::Set(_));
+    let membership = MembershipChange {
+        old: old.logins.membership.as_deref().cloned(),
+        new: account.logins.membership.map(|new| *new),
+        role_revision: account.role_revision,
+    };
+    let has_role = membership.old.is_some() || membership.new.is_some();
     let rare = [
+        has_role.then(|| LoginChange::Membership(Box::new(membership))),
         email.map(LoginChange::Email),
         must_change.then_some(LoginChange::MustChangePassword(true)),
     ];

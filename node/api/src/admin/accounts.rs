@@ -6,7 +6,9 @@ use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{Party, Slice};
 use filegrid_base::page::Page;
 use filegrid_common::imported_hash;
-use filegrid_common::registry::{Access, Account, Edit, IssuerId, ObjectId, Registry, RegistryCommand};
+use filegrid_common::registry::{
+    Access, Account, Edit, IssuerId, ObjectId, Registry, RegistryCommand, RegistryError,
+};
 use filegrid_http::exchange::Exchange;
 use filegrid_tree::AssociationId;
 use serde::Serialize;
@@ -14,8 +16,9 @@ use serde::Serialize;
 use super::usage::{LimitsJson, UsageJson};
 use super::{Admin, association_key, find_association};
 use crate::accounts::invitations::{OpenInvitationJson, invite, withdraw};
+use crate::accounts::membership::{MembershipJson, RoleChange, TakenPaths};
 use crate::accounts::request::{AccountRequest, create};
-use crate::accounts::{ClientOptionsJson, FileRightsJson, LoginsJson, RestrictionsJson};
+use crate::accounts::{ClientOptionsJson, Creator, FileRightsJson, LoginsJson, RestrictionsJson};
 use crate::connection::ConnectionJson;
 use crate::dependents::{is_preview, stopped_by};
 use crate::limits::ACCOUNTS_PAGE_COUNT;
@@ -31,6 +34,8 @@ struct AccountJson<'a> {
     login: String,
     access_rights: Access,
     chroot: &'a str,
+    #[serde(flatten, skip_serializing_if = "Option::is_none")]
+    membership: Option<MembershipJson<'a>>,
     #[serde(flatten)]
     file_rights: FileRightsJson,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -162,8 +167,13 @@ impl Admin {
                 return Err(Error::BadRequest(detail.to_owned()));
             }
         };
-        let account = request.into_new(password_hash, &exchange.author())?;
         let before = self.registrar.current();
+        let mut creator = Creator {
+            caller: None,
+            author: exchange.author(),
+            taken: TakenPaths::new(&before, association),
+        };
+        let account = creator.plan(request, password_hash, None)?;
         let id = create(&self.registrar, association, account, exchange.author()).await?;
         self.folder_creator()
             .create_since(&before, (association, id), None)
@@ -175,15 +185,18 @@ impl Admin {
         let (association, id) = account_key(exchange)?;
         let mut request: AccountRequest = body::read(exchange).await?;
         let password_hash = request.hash_password(&self.registrar, association).await?;
-        let old = self
-            .registrar
-            .current()
-            .account(association, id)
-            .map(|old| old.logins.clone());
+        let registry = self.registrar.current();
+        find_association(&registry, association)?;
+        let missing = || RegistryError::NotFound(format!("the FTP account {id}"));
+        let account = registry.account(association, id).ok_or_else(missing)?;
+        let role = RoleChange::of(&registry, account, &mut request)?;
+        let mut change = request.into_change(password_hash, &account.logins)?;
+        role.expand(account, &mut change);
+        role.settle(account, &mut change);
         let update = RegistryCommand::UpdateAccount {
             association,
             id,
-            change: request.into_change(password_hash, &old.unwrap_or_default())?,
+            change,
         };
         if is_preview(exchange) {
             let stopped = stopped_by(&self.registrar, None, association, &[update])?;
@@ -274,6 +287,7 @@ fn describe<'a>(registry: &Registry, account: &'a Account) -> AccountJson<'a> {
         login: registry.login_of(account.association, &account.username),
         access_rights: account.access,
         chroot: &account.chroot,
+        membership: MembershipJson::of(account),
         file_rights: FileRightsJson::new(&account.file_rights, |path| Some(path.to_owned())),
         last_login_at: account.last_login_at,
         invitation: OpenInvitationJson::of(account, None),

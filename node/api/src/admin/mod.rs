@@ -195,7 +195,7 @@ pub(crate) fn association_key(exchange: &Exchange) -> Result<AssociationId, Erro
         .map_err(|_| Error::BadRequest(format!("{text} is no AssociationKey: it is a UUID")))
 }
 
-fn find_association(registry: &Registry, key: AssociationId) -> Result<&AssociationState, Error> {
+pub(crate) fn find_association(registry: &Registry, key: AssociationId) -> Result<&AssociationState, Error> {
     let found = registry.association_state(key);
     found.ok_or_else(|| Error::NotFound(format!("the association {key} does not exist")))
 }

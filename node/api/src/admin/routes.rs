@@ -3,6 +3,7 @@
 use std::sync::LazyLock;
 
 use super::Admin;
+use crate::accounts::import::IMPORT_QUERY;
 use crate::events::OPERATOR_HISTORY_QUERY;
 use crate::request::pages::PageRequest;
 use crate::router::{GET, Relay, Route, RouteRules};
@@ -82,6 +83,11 @@ fn associations() -> Vec<Route<Admin>> {
         bin.open("POST", &below("/bin/{id}/restore"), Admin::restore_from_bin),
         accounts.open(GET, &below("/accounts"), Admin::list_accounts),
         RULES.open("POST", &below("/accounts"), Admin::create_account),
+        RULES
+            .only(IMPORT_QUERY)
+            .open("POST", &below("/accounts/import"), Admin::import_accounts),
+        RULES.open(GET, &below("/roles"), Admin::list_roles),
+        RULES.open("POST", &below("/setup"), Admin::issue_setup_url),
         RULES.open(GET, account, Admin::get_account),
         RULES.open("PATCH", account, Admin::update_account),
         RULES.open("POST", &format!("{account}/dependents"), Admin::update_account),

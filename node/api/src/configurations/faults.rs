@@ -2,19 +2,16 @@
 //!
 //! The errors of the objects' routes begin with the name of their field, from which the pointer follows.
 
-use std::borrow::Cow;
-
 use filegrid_base::error::Error;
 use filegrid_base::error_code::ErrorCode;
 use filegrid_http::error_wording::{BODY, FieldFault};
-use filegrid_http::exchange::{Exchange, Response};
-use filegrid_http::problem;
+use filegrid_http::exchange::Exchange;
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 
+use crate::Api;
 use crate::resources::Fields;
-use crate::response::to_json;
-use crate::{Api, internal};
+use crate::response::problem_with_errors;
 
 /// Faults that a response lists. A document could have hundreds of thousands.
 const FAULTS_MAX_COUNT: usize = 2000;
@@ -132,18 +129,8 @@ impl Faults {
 impl Refusal {
     /// Sends the usual problem, with the faults in `errors`.
     pub(super) async fn send(self, api: &Api, exchange: &mut Exchange) -> Result<(), Error> {
-        let response = problem::error_response(&self.error, exchange.log().request_id);
-        let Some(Response { head, body }) = response.filter(|_| !self.faults.is_empty()) else {
-            return Err(self.error);
-        };
-        exchange.log().fail(&self.error);
-        let mut problem: Fields = serde_json::from_slice(&body).map_err(internal)?;
-        problem.insert("errors".to_owned(), json!(self.faults));
-        let (head, body) = (api.with_common_fields(exchange, head), to_json(&problem)?);
-        let mut memory = exchange.files()?.memory();
-        memory.charge(body.len())?;
-        let body = Cow::Owned(body);
-        exchange.reply(Response { head, body }).await
+        let response = problem_with_errors(exchange, self.error, &self.faults)?;
+        api.send_problem(exchange, response).await
     }
 }
 
@@ -186,6 +173,8 @@ fn locate<'t>(text: &'t str, fields: &Fields) -> (Vec<String>, &'t str) {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]

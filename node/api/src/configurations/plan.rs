@@ -191,7 +191,7 @@ impl<'a> Planner<'a, '_> {
         }
         for key in wanted.keys() {
             let new = self.sections.get(key.0).map(|section| ManagedObject {
-                id: section.new_id(),
+                id: section.new_id(self.context.principal.association, &key.1),
                 section: section.name().to_owned(),
                 name: key.1.clone(),
                 digests: BTreeMap::new(),
@@ -296,7 +296,9 @@ impl<'a> Planner<'a, '_> {
         fields: &Fields,
     ) -> Result<bool, Error> {
         let (principal, planned) = (self.context.principal, &self.plan.planned);
-        let is_new = self.row(object.id).is_none();
+        // The ID of a new role follows from its name, so its row may exist.
+        let is_listed = self.plan.old.as_ref().is_some_and(|old| old.manages(object.id));
+        let is_new = !is_listed || self.row(object.id).is_none();
         let namesake = is_new.then(|| section.find_namesake(self.context, planned, &object.name, fields));
         let Some((id, row)) = namesake.flatten().and_then(|id| Some((id, self.row(id)?))) else {
             return Ok(false);
@@ -346,6 +348,7 @@ impl<'a> Planner<'a, '_> {
             name: &object.name,
             id: object.id,
             old: old.as_ref(),
+            planned: &self.plan.planned,
             fields,
             secrets,
             has_new_secrets: !changed.is_empty(),
@@ -455,6 +458,13 @@ fn differing_fields(section: &dyn Section, old: &Row, new: &Row) -> Result<Vec<S
         && new.trust_close_notify == Some(false)
     {
         names.push("trustCloseNotify".to_owned());
+    }
+    // The description of an account leaves out the folders that it does not take from its role.
+    if let (Row::Account(old), Row::Account(new)) = (old, new)
+        && names.is_empty()
+        && old.logins.membership != new.logins.membership
+    {
+        names.push("folders".to_owned());
     }
     let has_new_creator = match (old, new) {
         (Row::Webhook(old), Row::Webhook(new)) => old.created_by != new.created_by,

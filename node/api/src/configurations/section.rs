@@ -4,11 +4,13 @@ use filegrid_auth::{Principal, Scope};
 use filegrid_base::error::Error;
 use filegrid_common::registry::{ObjectId, Registry, RegistryCommand, ResourceKind, Row};
 use filegrid_http::exchange::Exchange;
+use filegrid_tree::AssociationId;
 use futures::future::{LocalBoxFuture, ok};
 
 use crate::Api;
 use crate::accounts::AccountSection;
 use crate::resources::{Fields, resource_sections};
+use crate::roles::RoleSection;
 use crate::webhooks::WebhookSection;
 
 /// Kind of the objects in a section of a document. It must decide with the code of their own routes.
@@ -34,8 +36,8 @@ pub(crate) trait Section {
         &[]
     }
 
-    /// Returns the ID for a new object.
-    fn new_id(&self) -> ObjectId;
+    /// Returns the ID for a new object with a name.
+    fn new_id(&self, association: AssociationId, name: &str) -> ObjectId;
 
     /// Returns the object that exists already under the name that a new one would get.
     fn find_namesake(&self, _: &SectionContext<'_>, _: &Registry, _: &str, _: &Fields) -> Option<ObjectId> {
@@ -124,6 +126,8 @@ pub(crate) struct WantedObject<'a> {
     pub(crate) id: ObjectId,
     /// Present state; `None` for a new object.
     pub(crate) old: Option<&'a Row>,
+    /// The registry after the earlier steps of the document, which include its roles.
+    pub(crate) planned: &'a Registry,
     /// Fields other than secrets, with IDs in place of names.
     pub(crate) fields: Fields,
     pub(crate) secrets: Fields,
@@ -157,7 +161,11 @@ impl From<RegistryCommand> for Draft {
 
 /// Returns all sections, each after those that it refers to.
 pub(super) fn sections() -> Vec<Box<dyn Section>> {
-    let mut all: Vec<Box<dyn Section>> = vec![Box::new(AccountSection), Box::new(WebhookSection)];
+    let mut all: Vec<Box<dyn Section>> = vec![
+        Box::new(RoleSection),
+        Box::new(AccountSection),
+        Box::new(WebhookSection),
+    ];
     all.extend(resource_sections());
     // The registry lets only targets and keys be used, and these use nothing.
     all.sort_by_key(|section| !section.references().is_empty());

@@ -14,18 +14,23 @@ use uuid::Uuid;
 
 use super::{JOB_KINDS, Job, description_of, settings_of};
 use crate::Engines;
+use crate::login::directory;
 
 impl Engines {
     /// Returns the health of a resource whose home node this is; `None` if its kind has none.
     pub(crate) fn health(&self, resource: &Resource) -> Result<Option<JobHealth>, Error> {
         let registry = self.lifecycle.context.registrar.current();
         Ok(match resource.kind {
-            ResourceKind::Target | ResourceKind::Key if !resource.enabled => Some(JobHealth {
-                state: JobState::Disabled,
-                ..JobHealth::default()
-            }),
+            ResourceKind::Provider if !resource.is_directory() => None,
+            ResourceKind::Target | ResourceKind::Key | ResourceKind::Provider if !resource.enabled => {
+                Some(JobHealth {
+                    state: JobState::Disabled,
+                    ..JobHealth::default()
+                })
+            }
             ResourceKind::Target => Some(self.target_health(&registry, resource)),
             ResourceKind::Key => Some(key_health(&registry, resource)),
+            ResourceKind::Provider => Some(directory::health_of(&self.directories, resource)),
             ResourceKind::Flow | ResourceKind::Mirror => {
                 let health = self.lifecycle.health(resource)?;
                 health.map(|health| self.add_shared_faults(&registry, resource, health))

@@ -145,6 +145,7 @@ impl<'r> Job<'r> {
                 ResourceKind::Mirror => Scope::MirrorManage,
                 ResourceKind::Retention => Scope::RetentionManage,
                 ResourceKind::Key => Scope::KeyManage,
+                ResourceKind::Provider => Scope::AccountCreate,
                 _ => Scope::TargetManage,
             },
         }
@@ -287,7 +288,7 @@ impl Engines {
         })
     }
 
-    /// Returns the jobs and keys of an association whose home node this is. Must run on a shard.
+    /// Returns the jobs, keys and directory of an association whose home node this is. Must run on a shard.
     ///
     /// # Errors
     ///
@@ -296,7 +297,8 @@ impl Engines {
         let (registry, mut slice) = (self.lifecycle.context.registrar.current(), Slice::first());
         let mut all = Vec::new();
         let keys = registry.resources_of(association, ResourceKind::Key);
-        for job in Job::all(&registry, association).chain(keys.map(|key| Job::Resource(key))) {
+        let others = keys.chain(registry.directory_of(association));
+        for job in Job::all(&registry, association).chain(others.map(|other| Job::Resource(other))) {
             slice.renew(Party::Association(association)).await;
             match self.overview(&registry, association, job) {
                 // It was deleted meanwhile.

@@ -1,12 +1,13 @@
 //! Logins: tokens for programs, and sessions for browsers.
 
+pub(crate) mod directory;
 pub(crate) mod people;
 pub(crate) mod session;
 mod setup;
 mod sign_on;
 mod tokens;
 
-pub use self::setup::setup_token;
+pub use self::setup::setup_url;
 use filegrid_base::error::Error;
 use filegrid_http::exchange::Exchange;
 

@@ -1,37 +1,35 @@
 //! Accounts of people whom a provider confirms, with rights from its rules and their last groups.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::HashSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use filegrid_auth::{RegistryWriter, account_of_creator, is_inside};
+use filegrid_auth::{RegistryWriter, is_inside};
 use filegrid_base::clock;
 use filegrid_base::error::Error;
-use filegrid_base::fair_queue::{Party, Slice};
 use filegrid_common::cluster_version::Level;
 use filegrid_common::credentials::hash_key;
 use filegrid_common::limits::GROUPS_MAX_BYTES;
 use filegrid_common::registry::{
-    Account, AccountChange, AccountLogins, Author, Limits, LoginChange, NewAccount, ProviderIdentity,
-    Registry, RegistryCommand, Resource, Restrictions, is_mail_name,
+    Access, Account, AccountChange, AccountLogins, AccountValues, Author, FieldSet, FileRights, Limits,
+    LoginChange, NewAccount, ProviderIdentity, Registry, RegistryCommand, Resource, Restrictions, Row,
+    RowChange, Scopes, is_mail_name,
 };
-use filegrid_oidc::{Person, PersonRights, ProviderSettings};
+use filegrid_providers::{Person, PersonRights, ProviderSettings};
 use filegrid_tree::TreePath;
+use serde::Serialize;
 
 use crate::FolderCreator;
-use crate::jobs::Job;
 use crate::limits::NAMESAKES_MAX_COUNT;
-use crate::resources::settings_of;
 
 const HOUR_MS: i64 = 3_600_000;
 
-/// Ending of [`ProviderIdentity::granted`] if the rule has set limits, which then end with the rule.
-const WITH_LIMITS: &str = " limits";
+/// Last word of [`ProviderIdentity::granted`] if the rule has set limits, which then end with the rule.
+const LIMITS: &str = "limits";
 
 /// Provider of an association, and the registry in which its accounts are found.
 pub(crate) struct People<'a> {
-    registrar: &'a RegistryWriter,
-    registry: Arc<Registry>,
+    registry: &'a Registry,
     provider: &'a Resource,
     settings: &'a ProviderSettings,
 }
@@ -40,41 +38,83 @@ fn refused(detail: impl Into<String>) -> Error {
     Error::Unauthorized(detail.into())
 }
 
-fn digest_of(rights: &PersonRights) -> String {
-    let ending = if rights.limits == Limits::default() {
-        ""
-    } else {
-        WITH_LIMITS
-    };
-    hash_key(&serde_json::to_string(rights).unwrap_or_default()) + ending
+/// Returns the restrictions and options that a rule sets. Others stay as an administrator has set them.
+fn options_of(values: &AccountValues) -> FieldSet {
+    let mut others = AccountValues::default();
+    others.limits = values.limits.clone();
+    let mut fields = values.differences(&others);
+    fields.retain(|field| !AccountValues::is_right(field));
+    fields
 }
 
-/// Returns the change that gives an account some rights. Limits that the rule does not set stay.
-fn change_to(rights: PersonRights, old: &ProviderIdentity, last_step: LoginChange) -> AccountChange {
-    let had_limits = old
-        .granted
-        .as_ref()
-        .is_some_and(|granted| granted.ends_with(WITH_LIMITS));
-    let limits = Some(rights.limits).filter(|limits| had_limits || *limits != Limits::default());
-    AccountChange {
-        access: Some(rights.access),
-        chroot: Some(rights.chroot),
-        file_rights: rights.file_rights.into(),
-        limits: limits.map(Limits::into).unwrap_or_default(),
-        logins: vec![LoginChange::Scopes(rights.scopes), last_step],
-        ..AccountChange::default()
+/// Returns [`ProviderIdentity::granted`]: a hash, and the names of what ends with the rule.
+///
+/// Without options, it equals the text of earlier versions. So an upgrade or rollback rewrites no account.
+fn digest_of(rights: &PersonRights) -> String {
+    #[derive(Serialize)]
+    struct Digested<'a> {
+        access: Access,
+        chroot: &'a str,
+        personal_paths: &'a [String],
+        file_rights: &'a FileRights,
+        scopes: Scopes,
+        limits: &'a Limits,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        restrictions: Option<&'a Restrictions>,
     }
+    let values = &rights.values;
+    let digested = Digested {
+        access: values.access,
+        chroot: &rights.chroot,
+        personal_paths: &rights.personal_paths,
+        file_rights: &values.file_rights,
+        scopes: values.scopes,
+        limits: &values.limits,
+        restrictions: Some(&values.restrictions).filter(|set| **set != Restrictions::default()),
+    };
+    let mut words = vec![hash_key(&serde_json::to_string(&digested).unwrap_or_default())];
+    words.extend(options_of(values));
+    words.extend((values.limits != Limits::default()).then(|| LIMITS.to_owned()));
+    words.join(" ")
+}
+
+/// Returns the change that gives an account some rights.
+///
+/// What neither this rule nor its last one sets stays.
+fn change_to(rights: PersonRights, account: &Account, old: &ProviderIdentity) -> AccountChange {
+    let was_set = |field: &str| {
+        old.granted
+            .iter()
+            .flat_map(|text| text.split(' '))
+            .any(|word| word == field)
+    };
+    let present = AccountValues::from(account);
+    let options = options_of(&rights.values);
+    let mut values = present.clone();
+    values.take(&rights.values, |field| options.contains(field) || was_set(field));
+    values.access = rights.values.access;
+    values.file_rights = rights.values.file_rights;
+    values.scopes = rights.values.scopes;
+    if was_set(LIMITS) || rights.values.limits != Limits::default() {
+        values.limits = rights.values.limits;
+    }
+    let mut change = AccountChange {
+        chroot: Some(rights.chroot).filter(|chroot| *chroot != account.chroot),
+        ..AccountChange::default()
+    };
+    values.write_change(&present, &mut change);
+    change
 }
 
 impl<'a> People<'a> {
+    /// Returns the people of a provider, whose `settings` have their roles.
     pub(crate) fn new(
-        registrar: &'a RegistryWriter,
+        registry: &'a Registry,
         provider: &'a Resource,
         settings: &'a ProviderSettings,
     ) -> Self {
         Self {
-            registrar,
-            registry: registrar.current(),
+            registry,
             provider,
             settings,
         }
@@ -102,10 +142,10 @@ impl<'a> People<'a> {
 
     /// Returns the account of a person: the one with its subject, or else one that waits for it.
     fn account_of(&self, person: &Person) -> Result<Option<(&Account, &ProviderIdentity)>, Error> {
+        let issuer = self.settings.issuer_of_people();
         let is_own = |known: &ProviderIdentity| known.provider == self.provider.id;
         let with_subject = || self.people().filter(|(_, known)| known.subject == person.subject);
-        if let Some((account, known)) = with_subject().find(|(_, known)| known.issuer == self.settings.issuer)
-        {
+        if let Some((account, known)) = with_subject().find(|(_, known)| known.issuer == issuer) {
             if !is_own(known) && !is_inside(&account.chroot, &self.provider.root) {
                 return Err(refused(
                     "your account belongs to another provider; log in with that one",
@@ -121,11 +161,14 @@ impl<'a> People<'a> {
         }
         Ok(self.people().find(|(account, known)| {
             let is_named = match &account.logins.email {
+                _ if self.settings.is_directory() => {
+                    account.username.to_lowercase() == person.name.to_lowercase()
+                }
                 Some(address) => address.eq_ignore_ascii_case(&person.full_name),
                 // The name without its domain could be that of a guest.
                 None => account.username == person.full_name,
             };
-            is_own(known) && known.subject.is_empty() && known.issuer == self.settings.issuer && is_named
+            is_own(known) && known.subject.is_empty() && known.issuer == issuer && is_named
         }))
     }
 
@@ -205,7 +248,7 @@ impl<'a> People<'a> {
         let stores = self.stores_groups();
         Box::new(ProviderIdentity {
             provider: self.provider.id,
-            issuer: self.settings.issuer.clone(),
+            issuer: self.settings.issuer_of_people().to_owned(),
             subject: person.subject.clone(),
             confirmed_at: Some(clock::now_ms()),
             groups: stores.then_some(groups),
@@ -225,41 +268,41 @@ impl<'a> People<'a> {
 
     fn creation(&self, person: &Person) -> Result<RegistryCommand, Error> {
         let (username, rights) = self.free_name(person)?.ok_or_else(|| refused(person.refusal()))?;
-        let account = NewAccount {
+        let mut account = NewAccount {
             logins: AccountLogins {
-                scopes: rights.scopes,
                 identity: Some(self.identity(person, username.clone(), &rights)),
                 ..AccountLogins::default()
             },
             username,
-            access: rights.access,
             chroot: rights.chroot,
-            file_rights: rights.file_rights,
-            limits: rights.limits,
-            password_hash: None,
-            rsa_key: None,
-            description: String::new(),
             enabled: true,
-            publish_unconfirmed: false,
-            create_parents: false,
-            allow_sha1: false,
-            convert_ascii: false,
-            trust_close_notify: false,
-            restrictions: Restrictions::default(),
             created_at: Some(clock::now_ms()),
             created_by: Some(self.provider.created_by.clone()),
+            ..NewAccount::default()
         };
+        rights.values.write_new(&mut account);
         let association = self.provider.association;
         Ok(RegistryCommand::CreateAccount { association, account })
     }
 
-    /// Returns the change that a login causes; `None` if the account is up to date.
+    /// Returns the command by which an account follows what the provider says; `None` if it is up to date.
     fn renewal(
         &self,
         (account, old): (&Account, &ProviderIdentity),
-        new: Box<ProviderIdentity>,
-        rights: PersonRights,
-    ) -> Option<AccountChange> {
+        person: &Person,
+    ) -> Result<Option<RegistryCommand>, Error> {
+        let name = account.directory_name().to_owned();
+        let rights = self.settings.rights_for(&self.root(), &person.groups, &name);
+        let rights = rights
+            .map_err(refused)?
+            .ok_or_else(|| refused(person.refusal()))?;
+        if self.is_root_taken(&rights, account) {
+            return Err(refused(
+                "your directory belongs to another person; ask your administrator to move it, and to change the \
+                 Chroot of that person's account or of yours",
+            ));
+        }
+        let new = self.identity(person, name, &rights);
         // Noting each login would be a write of the cluster. This loses at most 1/24 of the period.
         let since_ms = clock::now_ms() - i64::from(self.settings.recheck_days).max(1) * HOUR_MS;
         let is_noted = old.confirmed_at >= Some(since_ms)
@@ -268,19 +311,47 @@ impl<'a> People<'a> {
                     confirmed_at: old.confirmed_at,
                     ..(*new).clone()
                 };
-        let is_same = (
-            account.access,
-            &account.chroot,
-            &account.file_rights,
-            account.logins.scopes,
-        ) == (rights.access, &rights.chroot, &rights.file_rights, rights.scopes)
-            && (rights.limits == Limits::default() || rights.limits == account.limits);
-        let step = if self.stores_groups() {
-            LoginChange::Identity(Some(new))
+        let mut change = change_to(rights, account, old);
+        if is_noted && change == AccountChange::default() {
+            return Ok(None);
+        }
+        if self.stores_groups() {
+            // The change sets the person, so it must not undo a release or another binding.
+            change
+                .logins
+                .insert(0, LoginChange::ExpectVersion(account.version));
+            change.logins.push(LoginChange::Identity(Some(new)));
         } else {
-            LoginChange::Confirm(new.provider, new.confirmed_at)
+            change
+                .logins
+                .push(LoginChange::Confirm(new.provider, new.confirmed_at));
+        }
+        Ok(Some(self.update(account, change)))
+    }
+
+    /// Returns the account that a person would have after a login.
+    ///
+    /// # Errors
+    ///
+    /// The reason why the person gets none.
+    pub(crate) fn planned_account(&self, person: &Person) -> Result<Arc<Account>, Error> {
+        let known = self.account_of(person)?;
+        let command = match known {
+            None => Some(self.creation(person)?),
+            Some(known) => self.renewal(known, person)?,
         };
-        (!is_noted || !is_same).then(|| change_to(rights, old, step))
+        let resolved = command
+            .map(|command| self.registry.resolve(&command))
+            .transpose()?;
+        let mut rows = resolved.into_iter().flat_map(|resolved| resolved.rows);
+        let new = rows.find_map(|row| match row {
+            RowChange::Put(Row::Account(account)) => Some(account),
+            RowChange::Put(_) | RowChange::Remove(_) => None,
+        });
+        let account = new.or_else(|| known.map(|(account, _)| account.clone()));
+        account
+            .map(Arc::new)
+            .ok_or_else(|| Error::Internal("a login has no account".to_owned()))
     }
 
     /// Creates or updates the account of a person, and returns its ID.
@@ -290,76 +361,65 @@ impl<'a> People<'a> {
     /// # Errors
     ///
     /// [`Error::Unauthorized`] with a reason for the person, and those of [`RegistryWriter::submit`].
-    pub(crate) async fn sign_on(mut self, person: &Person, address: IpAddr) -> Result<u64, Error> {
-        self.registrar.registry().check_contact()?;
+    pub(crate) async fn sign_on(
+        self,
+        registrar: &RegistryWriter,
+        folders: &FolderCreator,
+        person: &Person,
+        address: IpAddr,
+    ) -> Result<u64, Error> {
+        registrar.registry().check_contact()?;
         let author = Author {
             address: Some(address.to_canonical()),
             ..Author::of_kind("system", clock::now_ms())
         };
         let command = match self.account_of(person)? {
             None => Some(self.creation(person)?),
-            Some((account, old)) => {
-                let name = account.directory_name().to_owned();
-                let Some(rights) = self
-                    .settings
-                    .rights_for(&self.root(), &person.groups, &name)
-                    .map_err(refused)?
-                else {
-                    if old.provider == self.provider.id && old.confirmed_at.is_some() {
-                        self.registrar.submit_by(author, self.refusal(account)).await?;
-                    }
-                    return Err(refused(person.refusal()));
-                };
-                if self.is_root_taken(&rights, account) {
-                    return Err(refused(
-                        "your directory belongs to another person; ask your administrator to move it, and to change \
-                         the Chroot of that person's account or of yours",
-                    ));
+            Some((account, old)) if self.settings.rule_for(&person.groups).is_none() => {
+                if old.provider == self.provider.id && old.confirmed_at.is_some() {
+                    registrar.submit_by(author, self.refusal(account)).await?;
                 }
-                let mut change = self.renewal((account, old), self.identity(person, name, &rights), rights);
-                if let Some(change) = change.as_mut().filter(|_| self.stores_groups()) {
-                    // The change sets the person, so it must not undo a release or another binding.
-                    change
-                        .logins
-                        .insert(0, LoginChange::ExpectVersion(account.version));
-                }
-                change.map(|change| self.update(account, change))
+                return Err(refused(person.refusal()));
             }
+            Some(known) => self.renewal(known, person)?,
         };
         let submitted = match command {
-            Some(command) => self.registrar.submit_by(author, command).await.map(drop),
+            Some(command) => registrar.submit_by(author, command).await.map(drop),
             None => Ok(()),
         };
-        self.registry = self.registrar.current();
-        let account = self
+        let registry = registrar.current();
+        let present = People::new(&registry, self.provider, self.settings);
+        let known = present
             .account_of(person)?
             .filter(|(_, known)| known.subject == person.subject);
-        match (submitted, account) {
+        let id = match (submitted, known) {
             (Ok(()), Some((account, _))) => Ok(account.id),
             // Another login of the same person may have made the same change.
-            (Err(Error::Conflict(_)), Some((account, known)))
-                if self.is_up_to_date(person, account, known) =>
-            {
-                Ok(account.id)
+            (Err(Error::Conflict(_)), Some(known)) if matches!(present.renewal(known, person), Ok(None)) => {
+                Ok(known.0.id)
             }
             (Err(Error::Conflict(detail) | Error::BadRequest(detail)), _) => Err(refused(format!(
                 "cannot create your account: {detail}; log in again, or ask your administrator"
             ))),
             (submitted, _) => submitted.and(Err(refused("your account was removed meanwhile; log in again"))),
-        }
+        }?;
+        folders
+            .create_since(self.registry, (self.provider.association, id), None)
+            .await;
+        Ok(id)
     }
 
-    fn is_up_to_date(&self, person: &Person, account: &Account, known: &ProviderIdentity) -> bool {
-        let name = account.directory_name().to_owned();
-        let rights = self
-            .settings
-            .rights_for(&self.root(), &person.groups, &name)
-            .ok()
-            .flatten();
-        rights.is_some_and(|rights| {
-            self.renewal((account, known), self.identity(person, name, &rights), rights)
-                .is_none()
-        })
+    /// Returns the command by which an account follows its directory.
+    ///
+    /// `person` is `None` for one who has left.
+    pub(crate) fn recheck(&self, account: &Account, person: Option<&Person>) -> Option<RegistryCommand> {
+        let old = account.logins.identity.as_deref()?;
+        let is_valid = |command: &RegistryCommand| self.registry.resolve(command).is_ok();
+        match person.map(|person| self.renewal((account, old), person)) {
+            Some(Ok(command)) if command.as_ref().is_none_or(is_valid) => command,
+            // Rights that cannot be given must not leave the former ones in force.
+            _ => old.confirmed_at.map(|_| self.refusal(account)),
+        }
     }
 
     /// Returns the command that closes an account until the next login of its person.
@@ -368,8 +428,7 @@ impl<'a> People<'a> {
     }
 
     /// Returns the command by which an account follows the present rules; `None` if it does already.
-    fn correction(&self, id: u64) -> Option<RegistryCommand> {
-        let account = self.registry.account(self.provider.association, id)?;
+    pub(crate) fn correction(&self, account: &Account) -> Option<RegistryCommand> {
         let old = account.logins.identity.as_deref();
         let old =
             old.filter(|person| person.provider == self.provider.id && person.confirmed_at.is_some())?;
@@ -392,7 +451,8 @@ impl<'a> People<'a> {
             granted,
             ..old.clone()
         });
-        let mut change = change_to(rights, old, LoginChange::Identity(Some(identity)));
+        let mut change = change_to(rights, account, old);
+        change.logins.push(LoginChange::Identity(Some(identity)));
         change
             .logins
             .insert(0, LoginChange::ExpectVersion(account.version));
@@ -405,20 +465,17 @@ impl<'a> People<'a> {
         })
     }
 
-    /// Returns the commands by which the accounts that own jobs would follow the rules.
-    pub(crate) fn corrections_of_owners(&self) -> Vec<RegistryCommand> {
-        let jobs = Job::all(&self.registry, self.provider.association);
-        let owners: BTreeSet<_> = jobs.filter_map(|job| account_of_creator(job.facts().2)).collect();
-        owners.into_iter().filter_map(|id| self.correction(id)).collect()
-    }
-
     /// Moves the accounts of a provider's former issuer to its present one, and returns their number.
     ///
     /// # Errors
     ///
     /// Those of [`RegistryWriter::submit`].
-    pub(crate) async fn keep_accounts(&self, author: Author) -> Result<usize, Error> {
-        let issuer = &self.settings.issuer;
+    pub(crate) async fn keep_accounts(
+        &self,
+        registrar: &RegistryWriter,
+        author: Author,
+    ) -> Result<usize, Error> {
+        let issuer = self.settings.issuer_of_people();
         let known: HashSet<_> = self
             .people()
             .filter(|(_, known)| known.issuer == *issuer)
@@ -431,7 +488,7 @@ impl<'a> People<'a> {
         {
             if old.subject.is_empty() || !known.contains(&old.subject) {
                 let identity = Box::new(ProviderIdentity {
-                    issuer: issuer.clone(),
+                    issuer: issuer.to_owned(),
                     ..old.clone()
                 });
                 let logins = vec![
@@ -442,7 +499,7 @@ impl<'a> People<'a> {
                     logins,
                     ..AccountChange::default()
                 };
-                self.registrar
+                registrar
                     .submit_by(author.clone(), self.update(account, change))
                     .await?;
                 count += 1;
@@ -450,54 +507,4 @@ impl<'a> People<'a> {
         }
         Ok(count)
     }
-}
-
-/// Applies the present rules of a provider to its accounts. Must run on a shard, where it takes turns.
-///
-/// The request that changes the rules does this, and so does the home node, in case that request has failed.
-///
-/// # Errors
-///
-/// Those of [`RegistryWriter::submit`]; [`Error::Conflict`] if an account or the provider has changed meanwhile.
-pub async fn apply_provider_rules(
-    registrar: &RegistryWriter,
-    folders: &FolderCreator,
-    provider: &Resource,
-) -> Result<(), Error> {
-    let (settings, party) = (settings_of(provider)?, Party::Association(provider.association));
-    let (people, mut slice, mut result) = (
-        People::new(registrar, provider, &settings),
-        Slice::first(),
-        Ok(()),
-    );
-    for listed in people.accounts() {
-        slice.renew(party).await;
-        if listed
-            .logins
-            .identity
-            .as_ref()
-            .is_none_or(|person| person.provider != provider.id)
-        {
-            continue;
-        }
-        let present = People::new(registrar, provider, &settings);
-        let stored = present.registry.resource(provider.association, provider.id);
-        if stored.is_none_or(|stored| stored.revision != provider.revision) {
-            return Err(Error::Conflict("the provider was changed meanwhile".to_owned()));
-        }
-        let Some(command) = present.correction(listed.id) else {
-            continue;
-        };
-        let submitted = registrar.submit(command).await;
-        // Also after a conflict: the home node has made the same change, and may still be creating the folders.
-        folders
-            .create_since(&present.registry, (listed.association, listed.id), None)
-            .await;
-        match submitted {
-            Ok(_) | Err(Error::NotFound(_)) => {}
-            Err(conflict @ Error::Conflict(_)) => result = Err(conflict),
-            Err(error) => return Err(error),
-        }
-    }
-    result
 }

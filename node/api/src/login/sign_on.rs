@@ -12,8 +12,8 @@ use filegrid_base::page::Page;
 use filegrid_common::registry::{Registry, Resource, ResourceKind};
 use filegrid_http::exchange::{Caller, Exchange, ResponseHead};
 use filegrid_http::problem;
-use filegrid_oidc::{
-    LOGIN_MAX_S, PendingLogin, Person, ProviderClient, ProviderConnection, ProviderSettings,
+use filegrid_providers::{
+    LOGIN_MAX_S, PendingLogin, Person, ProviderClient, ProviderConnection, ProviderRule, ProviderSettings,
 };
 use filegrid_tree::{AssociationId, Protocol, TreePath};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -25,7 +25,8 @@ use super::session::{cookie_value, set_session};
 use crate::admin::Admin;
 use crate::limits::{ID_TOKEN_MAX_BYTES, LOGOUT_COOKIE_S};
 use crate::request::query;
-use crate::resources::{connection_to, settings_of};
+use crate::resources::BrandSettings;
+use crate::resources::{acting_settings, connection_to, settings_of};
 use crate::response::{empty, to_json};
 use crate::{Api, internal};
 
@@ -43,19 +44,29 @@ struct ButtonJson {
     name: String,
 }
 
+/// Returns the association that a login page names, or else the one whose logins need no suffix.
+fn association_of_page(registry: &Registry, exchange: &Exchange) -> Result<Option<AssociationId>, Error> {
+    let named = query::last(exchange.head(), "association")?;
+    let login = named.map(|name| format!("@{name}")).unwrap_or_default();
+    Ok(registry.parse_login(&login).0.filter(|key| !key.is_nil()))
+}
+
 impl Api {
     /// Lists the providers of the association in the query, or of the one whose accounts need no suffix.
     pub(crate) async fn list_sign_ons(&self, exchange: &mut Exchange) -> Result<(), Error> {
-        let (registry, named) = (
-            self.registrar.current(),
-            query::last(exchange.head(), "association")?,
-        );
-        let login = named.map(|name| format!("@{name}")).unwrap_or_default();
-        let association = registry.parse_login(&login).0.filter(|key| !key.is_nil());
+        let registry = self.registrar.current();
+        let association = association_of_page(&registry, exchange)?;
         let buttons = association
             .map(|key| buttons_of(&registry, key))
             .unwrap_or_default();
         self.json_of(exchange, &Page::whole(buttons)).await
+    }
+
+    /// Shows the name and logo for a login page. An unknown association looks like one without a brand.
+    pub(crate) async fn show_login_brand(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        let registry = self.registrar.current();
+        let brand = association_of_page(&registry, exchange)?.map(|key| BrandSettings::of(&registry, key));
+        self.json_of(exchange, &brand.unwrap_or_default()).await
     }
 
     pub(crate) async fn begin_sign_on(&self, exchange: &mut Exchange) -> Result<(), Error> {
@@ -96,18 +107,13 @@ impl Api {
                 "the provider was changed meanwhile; log in again".to_owned(),
             ));
         }
-        let (resource, settings) = (&*provider.resource, &provider.settings);
+        let resource = &*provider.resource;
         let client = exchange.client().ip();
-        let before = self.registrar.current();
-        let account = People::new(&self.registrar, resource, settings)
-            .sign_on(&person, client)
+        let registry = self.registrar.current();
+        let settings = acting_settings(&registry, resource)?;
+        let account = People::new(&registry, resource, &settings)
+            .sign_on(&self.registrar, &self.admin.folder_creator(), &person, client)
             .await;
-        if let Ok(id) = &account {
-            let folders = self.admin.folder_creator();
-            folders
-                .create_since(&before, (resource.association, *id), None)
-                .await;
-        }
         let account = account.and_then(|id| self.login.confirmed_person(resource.association, id, client));
         let name = account
             .as_ref()
@@ -182,7 +188,7 @@ impl Admin {
         let role = provider
             .settings
             .rule_for(&person.groups)
-            .and_then(|rule| rule.role);
+            .and_then(ProviderRule::console_role);
         let mut facts = serde_json::json!({"name": name, "method": "oidc", "fingerprint": null});
         let kind = match (role, facts.as_object_mut()) {
             (None, Some(facts)) => {
@@ -218,8 +224,15 @@ impl Admin {
     }
 }
 
+/// Returns true for an enabled provider of OpenID Connect.
+///
+/// People of a directory use the form for passwords.
+fn is_usable(provider: &Resource) -> bool {
+    provider.enabled && !provider.is_directory()
+}
+
 fn usable(found: Option<&Arc<Resource>>) -> Result<Arc<Resource>, Error> {
-    let found = found.filter(|resource| resource.kind == ResourceKind::Provider && resource.enabled);
+    let found = found.filter(|resource| resource.kind == ResourceKind::Provider && is_usable(resource));
     found
         .cloned()
         .ok_or_else(|| Error::NotFound("the provider does not exist, or is disabled".to_owned()))
@@ -229,7 +242,7 @@ fn buttons_of(registry: &Registry, association: AssociationId) -> Vec<ButtonJson
     let providers = registry.resources_of(association, ResourceKind::Provider);
     // The administrator of one directory must not put a button on the page of all.
     let buttons = providers
-        .filter(|provider| provider.enabled && TreePath::from_walk(&provider.root).is_root())
+        .filter(|provider| is_usable(provider) && TreePath::from_walk(&provider.root).is_root())
         .filter_map(|provider| {
             let name = settings_of::<ProviderSettings>(provider).ok()?.name;
             Some(ButtonJson {

@@ -6,10 +6,11 @@ mod totp;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use filegrid_auth::{Principal, Scopes, keys_valid_until};
+use filegrid_auth::{Principal, Scope, Scopes, keys_valid_until};
 use filegrid_base::error::Error;
 use filegrid_common::registry::{
-    Access, Account, AccountChange, Edit, LoginChange, RegistryCommand, Row, RowChange, SshKey,
+    Access, Account, AccountChange, Edit, LoginChange, Registry, RegistryCommand, ResourceKind, Row,
+    RowChange, SshKey,
 };
 use filegrid_http::exchange::Exchange;
 use filegrid_tree::AssociationId;
@@ -21,6 +22,7 @@ use crate::accounts::invitations::own_password_length;
 use crate::accounts::request::{check_length, check_password, edit_of_keys};
 use crate::accounts::{CallerGuards, FileRightsJson};
 use crate::connection::ConnectionJson;
+use crate::control::require_whole_tree;
 use crate::login::{require_tls, session};
 use crate::request::body;
 use crate::resources::BrandSettings;
@@ -51,6 +53,9 @@ struct MeJson<'a> {
     connection: ConnectionJson,
     cluster_version: String,
     has_mail_server: bool,
+    /// True if the association or the account has `maxBytes`.
+    has_quota: bool,
+    installation: Option<InstallationJson>,
     idempotency_keys: bool,
     allow_sharing: bool,
     allow_purging: bool,
@@ -62,7 +67,17 @@ struct MeJson<'a> {
     require_totp: bool,
     must_enrol: bool,
     provider: Option<Uuid>,
+    /// True if the person logs in on the pages of the provider, and not with a password.
+    single_sign_on: bool,
     keys_valid_until: Option<i64>,
+}
+
+/// Facts for the administrator of the only association, who most likely operates the server too.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct InstallationJson {
+    console_url: Option<String>,
+    has_backup: bool,
 }
 
 #[derive(Deserialize)]
@@ -106,6 +121,10 @@ impl Api {
     async fn describe_me(&self, exchange: &mut Exchange, principal: &Principal) -> Result<(), Error> {
         let (registry, association) = (self.registrar.current(), principal.association);
         let account = principal.account.and_then(|id| registry.account(association, id));
+        let limits = self
+            .registrar
+            .registry()
+            .user_limits(association, principal.account);
         let logins = account.map(|account| account.logins.clone()).unwrap_or_default();
         let own_keys: Vec<_> = account
             .iter()
@@ -126,11 +145,14 @@ impl Api {
             view_id: self.registrar.secrets().keyed_digest("view", &view.to_string())?,
             must_change_password: logins.must_change_password,
             min_password_length: own_password_length(&registry, association),
-            bin_days: self.registrar.registry().user_limits(association, None).bin.days,
+            bin_days: limits.bin.days,
             brand: BrandSettings::of(&registry, association),
             connection: ConnectionJson::at(self.base_url(exchange)?, &self.settings),
             cluster_version: registry.cluster_version().to_string(),
             has_mail_server: self.engines.webhooks.has_mail_server(),
+            has_quota: (limits.account.iter().chain([&limits.association]))
+                .any(|one| one.max_bytes.is_some()),
+            installation: self.describe_installation(&registry, principal),
             idempotency_keys: self.honours_keys(exchange, principal).await,
             allow_sharing: !guards.restrictions().forbids_sharing,
             allow_purging: !guards.restrictions().forbids_purging,
@@ -141,9 +163,28 @@ impl Api {
             require_totp: logins.require_totp,
             must_enrol: logins.must_enrol(),
             provider: logins.identity.as_ref().map(|person| person.provider),
+            single_sign_on: logins.has_single_sign_on(),
             keys_valid_until: account.and_then(|account| keys_valid_until(&registry, account)),
         };
         self.json_of(exchange, &me).await
+    }
+
+    fn describe_installation(&self, registry: &Registry, principal: &Principal) -> Option<InstallationJson> {
+        principal.require(Scope::AccountCreate).ok()?;
+        require_whole_tree(principal, "").ok()?;
+        let mut targets = registry.resources_of(AssociationId::NIL, ResourceKind::Target);
+        registry
+            .associations()
+            .nth(1)
+            .is_none()
+            .then(|| InstallationJson {
+                console_url: self
+                    .settings
+                    .ports
+                    .get()
+                    .and_then(|ports| ports.console_url.clone()),
+                has_backup: targets.any(|target| target.enabled && target.protects()),
+            })
     }
 
     async fn update_me(&self, exchange: &mut Exchange, principal: Rc<Principal>) -> Result<(), Error> {
@@ -199,7 +240,7 @@ impl Api {
             Subject::Credentials if logins.must_change_password => {
                 Err(refused("choose a new password first"))
             }
-            Subject::SecondFactor if logins.identity.is_some() => {
+            Subject::SecondFactor if logins.has_single_sign_on() => {
                 Err(refused("the provider of the account checks its second factor"))
             }
             Subject::SecondFactor if logins.require_totp => Ok(Arc::clone(account)),

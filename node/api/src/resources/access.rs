@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use filegrid_auth::{CreatedObject, Principal, RegistryWriter, Scope, is_inside, resource_context};
+use filegrid_auth::{CreatedObject, Principal, RegistryWriter, Scope, Scopes, is_inside, resource_context};
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_common::registry::{
@@ -44,6 +44,8 @@ pub(crate) struct ResourceAccess<'a> {
     pub(super) mirrors: Option<&'a Mirrors>,
     /// True if the request accepts the effects of its change on them.
     pub(super) is_confirmed: bool,
+    /// The registry with the roles of a configuration that is being applied.
+    pub(super) planned: Option<&'a Registry>,
 }
 
 impl<'a> ResourceAccess<'a> {
@@ -65,6 +67,7 @@ impl<'a> ResourceAccess<'a> {
             gate: None,
             mirrors: None,
             is_confirmed: false,
+            planned: None,
         }
     }
 
@@ -79,8 +82,9 @@ impl<'a> ResourceAccess<'a> {
             Some(user) if S::IS_JOB => user.require_for(&resource.into(), settings.scopes())?,
             _ => self.require(settings.scopes())?,
         }
+        let granted = settings.granted_scopes(self.planned.unwrap_or(&self.registrar.current()), resource);
         self.principal
-            .map_or(Ok(()), |user| user.require_grantable(settings.granted_scopes()))
+            .map_or(Ok(()), |user| user.require_grantable(granted))
     }
 
     /// Works like [`Self::require_for`] for new settings. An account's own share link checks its paths.
@@ -103,11 +107,10 @@ impl<'a> ResourceAccess<'a> {
             let old = old.map(|old| CreatedObject::from(&**old));
             let is_empty = |path: &TreePath| self.gate.is_some_and(|gate| is_empty(gate, user, path));
             user.require_for_new((old.as_ref(), &(&new).into()), settings.scopes(), &is_empty)?;
-            user.require_grantable(settings.granted_scopes())?;
         } else {
             self.require_for(resource, settings)?;
         }
-        settings.check_caller(&registry, user, resource)
+        settings.check_caller(self.planned.unwrap_or(&registry), user, resource)
     }
 
     fn require(&self, scopes: &[Scope]) -> Result<(), Error> {
@@ -353,7 +356,8 @@ impl<'a> ResourceAccess<'a> {
                 .is_none_or(|account| !account.is_active(filegrid_base::clock::now_ms())),
         };
         if S::HAS_SUCCESSORS {
-            return Ok(!is_same || (is_enabled && lacks(&needed_scopes(&after))));
+            let needed = Scopes::of(after.scopes()).or(after.granted_scopes(&registry, new));
+            return Ok(!is_same || (is_enabled && lacks(&Vec::from_iter(needed.iter()))));
         }
         // The former creator still has the URL.
         if !is_same && lacks(before.scopes()) {
@@ -562,17 +566,8 @@ impl<'a> ResourceAccess<'a> {
     }
 }
 
-pub(super) fn needed_scopes<S: ResourceSettings>(settings: &S) -> Vec<Scope> {
-    settings
-        .scopes()
-        .iter()
-        .copied()
-        .chain(settings.granted_scopes().iter())
-        .collect()
-}
-
 /// Returns the command that turns a resource into another one, unless it has changed meanwhile.
-pub(super) fn update_command(old: &Resource, new: Resource) -> RegistryCommand {
+pub(crate) fn update_command(old: &Resource, new: Resource) -> RegistryCommand {
     let change = ResourceChange {
         settings: Some(new.settings),
         // Unchanged credentials may have been sealed with a new secrets key meanwhile.

@@ -163,8 +163,7 @@ async fn update<S: ResourceSettings>(
         .await?;
     S::note_patched(&api.engines, &old, &new, enables);
     S::note_saved(&files, &new, &fields).await?;
-    let revision = old.revision + 1;
-    S::note_changed(api, &Resource { revision, ..new }).await?;
+    S::note_changed(api, exchange, &new).await?;
     get::<S>(api, exchange, principal).await
 }
 

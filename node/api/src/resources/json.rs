@@ -185,7 +185,7 @@ fn refuse_unknown(
 }
 
 /// Sets the fields of a request, and removes those that are null there.
-pub(super) fn merge(fields: &mut Fields, request: Fields) {
+pub(crate) fn merge(fields: &mut Fields, request: Fields) {
     for (name, value) in request {
         if value.is_null() {
             fields.remove(&name);
@@ -196,7 +196,7 @@ pub(super) fn merge(fields: &mut Fields, request: Fields) {
 }
 
 /// Parses fields of a request.
-pub(super) fn read_fields<T: DeserializeOwned>(fields: Fields) -> Result<T, Error> {
+pub(crate) fn read_fields<T: DeserializeOwned>(fields: Fields) -> Result<T, Error> {
     convert(Value::Object(fields))
 }
 

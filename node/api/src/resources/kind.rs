@@ -108,7 +108,7 @@ pub(crate) trait ResourceSettings: Serialize + DeserializeOwned + 'static {
     }
 
     /// Changes what follows from the settings, after an API user has changed them.
-    async fn note_changed(_: &Api, _stored: &Resource) -> Result<(), Error> {
+    async fn note_changed(_: &Api, _: &Exchange, _stored: &Resource) -> Result<(), Error> {
         Ok(())
     }
 
@@ -134,7 +134,7 @@ pub(crate) trait ResourceSettings: Serialize + DeserializeOwned + 'static {
     }
 
     /// Returns further such scopes: those that the resource gives to others.
-    fn granted_scopes(&self) -> Scopes {
+    fn granted_scopes(&self, _: &Registry, _: &Resource) -> Scopes {
         Scopes::default()
     }
 

@@ -35,7 +35,7 @@ use filegrid_flows::FlowSettings;
 use filegrid_lifecycle::expectations::ExpectationSettings;
 use filegrid_lifecycle::mirrors::MirrorSettings;
 use filegrid_lifecycle::retention::RetentionSettings;
-use filegrid_oidc::ProviderSettings;
+use filegrid_providers::ProviderSettings;
 use filegrid_steps::KeySettings;
 use filegrid_targets::TargetSettings;
 
@@ -44,10 +44,11 @@ use crate::admin::Admin;
 use crate::configurations::section::Section;
 use crate::router::{Route, RouteRules};
 
+pub(crate) use self::access::update_command;
 pub(crate) use self::brands::BrandSettings;
-pub(crate) use self::json::{Fields, ResourceRequest, settings_of, write_fields};
+pub(crate) use self::json::{Fields, ResourceRequest, merge, read_fields, settings_of, write_fields};
 pub(crate) use self::kind::{OperatorRole, ResourceSettings, SettingsContext};
-pub(crate) use self::providers::connection_to;
+pub(crate) use self::providers::{acting_settings, check_rules, connection_to, directory_of};
 
 /// All kinds of resources.
 const KINDS: &[KindRoutes] = &[
@@ -87,7 +88,7 @@ impl KindRoutes {
             client: client::routes::<S>,
             operator: operator::routes::<S>,
             section: section::of::<S>,
-            needed_scopes: |resource| Ok(access::needed_scopes(&settings_of::<S>(resource)?)),
+            needed_scopes: |resource| Ok(settings_of::<S>(resource)?.scopes().to_vec()),
             outline: || KindOutline {
                 kind: S::KIND,
                 path: S::PATH,
@@ -109,7 +110,7 @@ pub(crate) fn resource_sections() -> impl Iterator<Item = Box<dyn Section>> {
     KINDS.iter().filter_map(|kind| (kind.section)())
 }
 
-/// Returns the scopes that the owner of a resource needs.
+/// Returns the scopes that the owner of a job needs.
 ///
 /// # Errors
 ///

@@ -5,6 +5,7 @@ use std::marker::PhantomData;
 use filegrid_auth::Scope;
 use filegrid_base::error::Error;
 use filegrid_common::registry::{ObjectId, Registry, RegistryCommand, Resource, ResourceKind, Row};
+use filegrid_tree::AssociationId;
 use futures::future::LocalBoxFuture;
 use serde_json::Value;
 use uuid::Uuid;
@@ -45,7 +46,7 @@ impl<S: ResourceSettings> Section for ResourceSection<S> {
         field_names::<S::Credentials>()
     }
 
-    fn new_id(&self) -> ObjectId {
+    fn new_id(&self, _: AssociationId, _: &str) -> ObjectId {
         ObjectId::Resource(Uuid::new_v4())
     }
 
@@ -186,7 +187,8 @@ async fn draft_creation<S: ResourceSettings>(
     let ObjectId::Resource(id) = object.id else {
         return Err(foreign_row());
     };
-    let resources = context.api.resources(context.principal);
+    let mut resources = context.api.resources(context.principal);
+    resources.planned = Some(object.planned);
     let mut request = request_for::<S>(context, object, true).await?;
     let (generated, mut resource) = (request.add_generated::<S>()?, resources.empty::<S>(id));
     let credentials = resources.change::<S>(&mut resource, request)?;
@@ -203,8 +205,9 @@ async fn draft_update<S: ResourceSettings>(
     object: &WantedObject<'_>,
     old: &Resource,
 ) -> Result<Draft, Error> {
-    let resources = context.api.resources(context.principal);
+    let mut resources = context.api.resources(context.principal);
     resources.find_changeable::<S>(&old.id.to_string())?;
+    resources.planned = Some(object.planned);
     let change = async |has_secrets| -> Result<_, Error> {
         let mut request = request_for::<S>(context, object, has_secrets).await?;
         if !old.enabled && !old.disabled_reason.is_empty() && S::stays_disabled(old, object.has_changed_uses)

@@ -49,7 +49,10 @@ impl ResourceSettings for TargetSettings {
     const NAME_FIELD: Option<&'static str> = Some("name");
 
     fn actions(rules: RouteRules) -> Vec<Route<Api>> {
-        vec![rules.user("POST", "/targets/{id}/test", test)]
+        vec![
+            rules.user("POST", "/targets/host/check", check_host),
+            rules.user("POST", "/targets/{id}/test", test),
+        ]
     }
 
     fn operator_actions(rules: RouteRules) -> Vec<Route<Admin>> {
@@ -234,6 +237,20 @@ struct TestRequest {
 async fn may_write(exchange: &mut Exchange) -> Result<bool, Error> {
     let request: TestRequest = body::read(exchange).await?;
     Ok(request.write.unwrap_or(true))
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct HostRequest {
+    host: String,
+}
+
+/// Tells whether the node may connect to a host, without connecting.
+async fn check_host(api: &Api, exchange: &mut Exchange, principal: Rc<Principal>) -> Result<(), Error> {
+    let HostRequest { host } = body::read(exchange).await?;
+    let is_forbidden = api.engines.targets.forbids(principal.association, host).await?;
+    api.json_of(exchange, &serde_json::json!({"isAllowed": !is_forbidden}))
+        .await
 }
 
 /// Tests a target, which may be one of the operator.

@@ -74,6 +74,14 @@ impl Api {
         self.json(exchange, 200, body).await
     }
 
+    /// Sends the result of [`problem_with_errors`], which may be as long as a list.
+    pub(crate) async fn send_problem(&self, exchange: &mut Exchange, problem: Response) -> Result<(), Error> {
+        let mut memory = exchange.files()?.memory();
+        memory.charge(problem.body.len())?;
+        let head = self.with_common_fields(exchange, problem.head);
+        exchange.reply(Response { head, ..problem }).await
+    }
+
     /// Counts a change of files, and replies with its ID.
     pub(crate) async fn done(&self, exchange: &mut Exchange, change: &ChangeId) -> Result<(), Error> {
         let (head, body) = (self.count_change(exchange, change), Cow::Borrowed(OK));
@@ -97,4 +105,25 @@ pub(crate) fn empty(head: ResponseHead) -> Response {
 
 pub(crate) fn to_json(value: &impl Serialize) -> Result<Vec<u8>, Error> {
     serde_json::to_vec(value).map_err(internal)
+}
+
+/// Returns the usual problem for an error, with the faults of a document in `errors`, and logs it.
+///
+/// # Errors
+///
+/// The error itself if there are no faults.
+pub(crate) fn problem_with_errors(
+    exchange: &mut Exchange,
+    error: Error,
+    faults: &[impl Serialize],
+) -> Result<Response, Error> {
+    let response = filegrid_http::problem::error_response(&error, exchange.log().request_id);
+    let Some(Response { head, body }) = response.filter(|_| !faults.is_empty()) else {
+        return Err(error);
+    };
+    exchange.log().fail(&error);
+    let mut problem: crate::resources::Fields = serde_json::from_slice(&body).map_err(crate::internal)?;
+    problem.insert("errors".to_owned(), serde_json::json!(faults));
+    let body = Cow::Owned(to_json(&problem)?);
+    Ok(Response { head, body })
 }

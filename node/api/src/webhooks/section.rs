@@ -3,6 +3,7 @@
 use filegrid_auth::Scope;
 use filegrid_base::error::Error;
 use filegrid_common::registry::{Edit, ObjectId, RegistryCommand, Row, Webhook, WebhookChange};
+use filegrid_tree::AssociationId;
 use futures::future::LocalBoxFuture;
 use uuid::Uuid;
 
@@ -27,7 +28,7 @@ impl Section for WebhookSection {
         Scope::WebhookManage
     }
 
-    fn new_id(&self) -> ObjectId {
+    fn new_id(&self, _: AssociationId, _: &str) -> ObjectId {
         ObjectId::Webhook(Uuid::new_v4())
     }
 

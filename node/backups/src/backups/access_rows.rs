@@ -28,11 +28,13 @@ fn key_of(association: AssociationId, row: &Row) -> Result<Vec<u8>, Failure> {
 
 /// Returns true if a resource decides who receives files, or which ones are removed.
 fn has_copy(kind: ResourceKind) -> bool {
-    use ResourceKind::{Brand, Expectation, Flow, Key, Mirror, Provider, Retention, Share, Target};
+    use ResourceKind::{Brand, Expectation, Flow, Key, Mirror, Provider, Retention, Role, Share, Target};
     match kind {
         Mirror | Provider | Retention | Share | Target => true,
         // A restore disables all flows anyway.
         Brand | Expectation | Flow | Key => false,
+        // Its accounts store what it gives them.
+        Role => false,
     }
 }
 

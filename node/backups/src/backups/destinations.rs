@@ -85,7 +85,8 @@ impl Destinations {
         {
             let protects = target.protects();
             let has_content = !protects
-                && (is_protected || (is_single && !used.contains(&target.id)))
+                && ((is_protected && !holding.contains(&target.id))
+                    || (is_single && !used.contains(&target.id)))
                 && has_content(context, registry, target).await;
             if is_protected && !protects && (has_content || holding.contains(&target.id)) {
                 further.push(FurtherTarget::of(target));

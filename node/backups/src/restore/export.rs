@@ -10,7 +10,7 @@ use filegrid_store::saved_rows::take_rows;
 use filegrid_tree::{DirRow, FileRow, Row, TreePath, View, keys, lookup};
 use futures::{StreamExt as _, stream};
 
-use super::export_files::{Download, Written, create_directory, finish_directory};
+use super::export_files::{Download, SourceObject, Written, create_directory, finish_directory};
 use super::listings::Listings;
 use super::locator::{Location, Locator};
 use super::rounds::RoundReader;
@@ -255,7 +255,13 @@ impl Exporter<'_> {
             let address: Result<_, Failure> =
                 address.unwrap_or_else(|| Err("no target has its content".into()));
             match address {
-                Ok(((target, location), etag)) => source = Some((target, location, etag)),
+                Ok(((target, location), etag)) => {
+                    source = Some(SourceObject {
+                        target,
+                        location,
+                        etag,
+                    })
+                }
                 Err(error) => {
                     self.note_failure(&format_args!("{:?}", path.as_str()), &error.to_string());
                     return Ok(());

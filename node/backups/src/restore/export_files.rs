@@ -27,8 +27,16 @@ pub(super) struct Download {
     /// Its path on this machine.
     pub place: PathBuf,
     pub row: FileRow,
-    /// Target, key and expected entity tag of its content; `None` for an empty file.
-    pub source: Option<(Arc<OpenTarget>, ObjectPath, Option<String>)>,
+    /// `None` for an empty file.
+    pub source: Option<SourceObject>,
+}
+
+/// Object with the content of a file.
+pub(super) struct SourceObject {
+    pub target: Arc<OpenTarget>,
+    pub location: ObjectPath,
+    /// Entity tag that it must have.
+    pub etag: Option<String>,
 }
 
 /// Time at which a file was exported.
@@ -80,7 +88,12 @@ impl Download {
     }
 
     async fn receive(&self, file: &mut File, note: &dyn Fn(u64)) -> Result<(), Failure> {
-        let Some((target, location, etag)) = &self.source else {
+        let Some(SourceObject {
+            target,
+            location,
+            etag,
+        }) = &self.source
+        else {
             return Ok(());
         };
         let found = in_time(target.store.get(location)).await?;

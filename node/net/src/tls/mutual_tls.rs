@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use filegrid_common::rpc::{Identity, Role, Security};
+use filegrid_common::rpc::{Identity, PeerRole, Security};
 use rustls::client::{ClientConfig, Resumption, UnbufferedClientConnection};
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::ServerConfig;
@@ -58,5 +58,5 @@ impl NodeTls {
 #[must_use]
 pub fn is_node(certificate: &CertificateDer<'_>) -> bool {
     let named = Identity::of_certificate(certificate);
-    named.iter().any(|identity| identity.role == Role::Node)
+    named.iter().any(|identity| identity.role == PeerRole::Node)
 }

@@ -1,6 +1,6 @@
 // View of a directory: where it is, what one can do, and its entries.
 
-import { can, canIn, session } from "/web/api.js";
+import { call, can, canIn, session } from "/web/api.js";
 import { watchDirectory } from "./change_feed.js";
 import { announce, button, element, iconButton, isTyping } from "/web/dom.js";
 import { listenToDrags } from "./drag_and_drop.js";
@@ -38,6 +38,8 @@ export class FilesView {
   /** User whose files the view shows. */
   #owner = session.me.id;
   #closing = new AbortController();
+  /** Paths of the directories that are stored in a bucket. */
+  #bucketPaths = new Set();
 
   /** `openNavigation` is the button that opens the navigation on small screens. */
   constructor(directory, openNavigation) {
@@ -86,8 +88,18 @@ export class FilesView {
     if (signal.aborted || (await this.#leaveIfFile())) return;
     if (listing.state === "ready") announce(t("folderOpened", { name: this.#title(), count: listing.total }));
     watchDirectory(this.directory, (changes) => listing.update(changes), signal);
+    if (can("mirror.manage")) this.#markBuckets().catch(() => {});
+    // The link that has opened the directory is gone. No row gets the focus, or a held key would open it too.
+    if (document.activeElement === document.body) this.grid.root.focus({ preventScroll: true });
     if (position) await this.#returnTo(position).catch(() => {});
     if (!signal.aborted) await this.showFile(readAddress().file);
+  }
+
+  async #markBuckets() {
+    const { items } = await call("GET", "/mirrors");
+    const stored = items.filter(({ mode }) => mode === "bucket");
+    this.#bucketPaths = new Set(stored.map(({ root, path }) => `${root}/${path}`.replace(/\/+/g, "/")));
+    if (stored.length > 0) this.grid.rows.refresh();
   }
 
   /** Opens the file, and returns true, if the address names a file as the directory. A file lists itself. */
@@ -173,10 +185,11 @@ export class FilesView {
   }
 
   #buildGrid() {
-    const details = (entry) =>
-      entry.type === "directory"
-        ? formatTime(entry.modifiedAt)
-        : `${formatSize(entry.size)} · ${formatTime(entry.modifiedAt)}`;
+    const sizeOf = ({ type, name, size }) => {
+      if (type !== "directory") return formatSize(size);
+      return this.#bucketPaths.has(join(this.directory, name)) ? t("inBucket") : "";
+    };
+    const details = (entry) => [sizeOf(entry), formatTime(entry.modifiedAt)].filter(Boolean).join(" · ");
     const columns = [
       { id: "name", label: t("name"), canSort: true, show: (entry) => this.grid.nameLink(entry, details(entry)) },
       {
@@ -185,12 +198,7 @@ export class FilesView {
         canSort: true,
         show: ({ modifiedAt }) => element("time", { title: formatFullTime(modifiedAt) }, formatTime(modifiedAt)),
       },
-      {
-        id: "size",
-        label: t("size"),
-        canSort: true,
-        show: ({ type, size }) => (type === "directory" ? "" : formatSize(size)),
-      },
+      { id: "size", label: t("size"), canSort: true, show: sizeOf },
     ];
     return new EntryGrid({
       source: this.listing,

@@ -1,4 +1,4 @@
-// Page of the address that the first start prints: it creates the administrator, and logs that person in.
+// Page of the setup address: it creates the administrator, and logs that person in.
 
 import { call, logIn, refreshSession } from "/web/api.js";
 import { element } from "/web/dom.js";
@@ -17,8 +17,8 @@ addTexts({
   ],
   setUpAction: ["Create and log in", "Anlegen und anmelden"],
   setUpEnded: [
-    "This address was used already, or has expired. Log in with your account, or with the keys of the first start.",
-    "Diese Adresse wurde schon benutzt oder ist abgelaufen. Nutzen Sie Ihr Konto oder die Schlüssel des ersten Starts.",
+    "This address was used already, or has expired. Log in, or run “filegridctl setup” for a new address.",
+    "Diese Adresse wurde schon benutzt oder ist abgelaufen. Melden Sie sich an, oder starten Sie „filegridctl setup“.",
   ],
 });
 
@@ -40,6 +40,7 @@ export function firstRunPage(token, loggedIn, showLogin) {
     try {
       const { login } = await call("POST", "/apiaccess/setup", {
         token,
+        company,
         username,
         password,
         keepReplaced: keeping.checked,

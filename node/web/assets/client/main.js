@@ -2,7 +2,7 @@
 
 import { call, connection, logIn, logInWithKeys, resumeSession, session } from "/web/api.js";
 import { reasonOf } from "/web/errors.js";
-import { loginPage, readProviders, takeSignOnResult } from "/web/login.js";
+import { brandName, loginPage, readBrand, readProviders, takeSignOnResult, useBrand } from "/web/login.js";
 import { addTexts, language, t } from "/web/texts.js";
 
 // This restores the address, so it comes before all that reads it.
@@ -66,7 +66,8 @@ const METHODS = [
 const app = /** @type {HTMLElement} */ (document.getElementById("app"));
 // A browser does not request a module again that it has failed to load.
 const workspace = import("./workspace.js").catch(() => null);
-const providers = readProviders("/apiaccess/oidc", association ? `?${new URLSearchParams({ association })}` : "");
+const query = association ? `?${new URLSearchParams({ association })}` : "";
+const providers = readProviders("/apiaccess/oidc", query);
 /**
  * ID of the user whose page is shown, or null for the login page.
  * @type {string | null}
@@ -81,8 +82,8 @@ let following;
 /** @param {{notice?: string, name?: string, error?: string, logoutHref?: string}} options */
 function showLogin(options = {}) {
   shownId = null;
-  document.title = `${t("logIn")} – filegrid`;
-  const texts = { title: t("loginTitle"), text: t("loginText") };
+  document.title = `${t("logIn")} – ${brandName()}`;
+  const texts = { title: t("loginTitle", { name: brandName() }), text: t("loginText") };
   app.replaceChildren(loginPage({ ...texts, methods: METHODS, providers, loggedIn: showUser, ...options }));
 }
 
@@ -97,16 +98,17 @@ async function loadDutyPage(mustEnrol) {
 
 /** Shows the page of `session.me`, unless it is shown already. */
 async function showUser() {
-  const { id, mustEnrol, mustChangePassword, provider } = session.me;
+  const { id, mustEnrol, mustChangePassword, provider, singleSignOn } = session.me;
   if (shownId === id) return;
   shownId = id;
+  useBrand(session.me.brand);
   const files = await workspace;
   files?.closeWorkspace();
   const hasDuty = mustEnrol || mustChangePassword;
   const dutyPage = hasDuty && (await loadDutyPage(mustEnrol).catch(() => null));
   if (shownId !== id) return;
   if (!files || (hasDuty && !dutyPage)) return showLogin({ notice: t("pageIsIncomplete") });
-  const logoutHref = provider && `/apiaccess/oidc/${encodeURIComponent(provider)}/logout`;
+  const logoutHref = singleSignOn && `/apiaccess/oidc/${encodeURIComponent(provider)}/logout`;
   if (!dutyPage) return files.openWorkspace(() => showLogin({ logoutHref }));
   const done = () => {
     shownId = null;
@@ -127,7 +129,7 @@ function coverWithLogin(name) {
     if (shownId === session.me.id) connection.dispatchEvent(new Event("online"));
     else showUser();
   };
-  const texts = { title: t("loginTitle"), text: t("loginText"), notice: t("sessionEnded") };
+  const texts = { title: t("loginTitle", { name: brandName() }), text: t("loginText"), notice: t("sessionEnded") };
   cover.append(loginPage({ ...texts, methods: METHODS, providers, loggedIn, name }));
   Object.assign(cover, { className: "login-cover", ariaLabel: t("logIn") });
   // Escape must not reveal the page of a person who may have left the desk.
@@ -158,10 +160,15 @@ async function follow(isUnexpected) {
 
 async function start() {
   document.documentElement.lang = language;
+  const branding = readBrand(query);
   try {
-    if (invitation) return await (await import("./new_password.js")).showInvitation(app, invitation, showLogin);
+    if (invitation) {
+      const [{ showInvitation }] = await Promise.all([import("./new_password.js"), branding]);
+      return await showInvitation(app, invitation, showLogin);
+    }
     if (setup) return app.replaceChildren((await import("./first_run.js")).firstRunPage(setup, showUser, showLogin));
-    if (!(await resumeSession())) return showLogin({ error: signOnFailure });
+    const [isLoggedIn] = await Promise.all([resumeSession(), branding]);
+    if (!isLoggedIn) return showLogin({ error: signOnFailure });
   } catch (error) {
     return showLogin({ notice: reasonOf(error) });
   }

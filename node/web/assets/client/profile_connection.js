@@ -33,9 +33,9 @@ function detailsOf({ kind, login, associationKey, connection }) {
 }
 
 /** @param {any} me */
-function hintOf({ kind, provider, hasTotp }) {
+function hintOf({ kind, singleSignOn, hasTotp }) {
   if (kind !== "account") return t("ownConnectionOfUser");
-  return t(provider || hasTotp ? "ownConnectionNeedsKey" : "ownConnectionText");
+  return t(singleSignOn || hasTotp ? "ownConnectionNeedsKey" : "ownConnectionText");
 }
 
 /** @param {number} end Time from which the server refuses the keys and app passwords of a provider's account. */

@@ -46,7 +46,7 @@ async function changePassword() {
  * @param {boolean} canChange
  */
 export function passwordSection(me, canChange) {
-  if (me.provider) return section("password", t("ownPasswordAtProvider"), false);
+  if (me.provider) return section("password", t(me.singleSignOn ? "ownPasswordAtProvider" : "ownPasswordInDirectory"), false);
   if (!canChange || !me.hasPassword) return section("password", t("ownPasswordIsManaged"), false);
   return section("password", t("ownPasswordText"), button(null, t("changeOwnPassword"), () => run(changePassword)));
 }

@@ -50,6 +50,10 @@ addTexts({
 
   // Password
   ownPasswordText: ["You log in to this page with it.", "Damit melden Sie sich auf dieser Seite an."],
+  ownPasswordInDirectory: [
+    "You log in with the password of your organisation. Change it there.",
+    "Sie melden sich mit dem Passwort Ihrer Organisation an. Ändern Sie es dort.",
+  ],
   ownPasswordAtProvider: [
     "You log in through your organisation, which also manages your password and second factor.",
     "Sie melden sich über Ihre Organisation an. Sie verwaltet auch Ihr Passwort und den zweiten Faktor.",

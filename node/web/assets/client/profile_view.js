@@ -26,8 +26,8 @@ async function sectionsOf(me) {
   return Promise.all([
     connectionSection(me),
     passwordSection(me, canChange),
-    // A provider checks its own factors.
-    !me.provider && me.hasPassword && totpSection(me, canChange),
+    // Single sign-on checks its own factors.
+    (me.provider ? !me.singleSignOn : me.hasPassword) && totpSection(me, canChange),
     keysSection(me, canChange),
     canChange && appPasswordsSection(),
   ]);

@@ -73,11 +73,11 @@ export async function changeAccount(method, route, body, { draft, password } = {
   } catch (/** @type {any} */ error) {
     if (!error.is?.("login-required")) throw error;
   }
-  const { provider, login, hasTotp } = session.me;
+  const { singleSignOn, login, hasTotp } = session.me;
   if (password && !hasTotp) {
     await logIn(login, password).catch((error) => {
       throw error.status === 401 ? new FieldError("currentPassword", t("wrongOwnPassword")) : error;
     });
-  } else if (!(await (provider ? leaveForProvider(draft) : askForPassword()))) throw new Error(t("notChanged"));
+  } else if (!(await (singleSignOn ? leaveForProvider(draft) : askForPassword()))) throw new Error(t("notChanged"));
   return send();
 }

@@ -202,8 +202,11 @@ function showSpaceAfter(milliseconds) {
     if (!can("file.list")) return refreshSession().catch(() => {});
     const { usedBytes, freeBytes } = (await readSpace().catch(() => null)) ?? {};
     if (usedBytes === undefined) return;
-    const text = t("spaceUsed", { used: formatSize(usedBytes), free: formatSize(freeBytes) });
-    space.replaceChildren(meter(usedBytes, usedBytes + freeBytes, t("space")), element("p", {}, text));
+    // Without a quota, the free space is that of the server's disk, which concerns no partner.
+    const showsFree = session.me.hasQuota || session.me.kind !== "account" || canManage();
+    const sizes = { used: formatSize(usedBytes), free: formatSize(freeBytes) };
+    space.replaceChildren(element("p", {}, t(showsFree ? "spaceUsed" : "spaceUsedAlone", sizes)));
+    if (showsFree) space.prepend(meter(usedBytes, usedBytes + freeBytes, t("space")));
     space.hidden = false;
   }, milliseconds);
 }

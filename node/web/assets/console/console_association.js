@@ -31,6 +31,8 @@ function siteIn(key, { name }) {
     facts: () => [[t("association"), associationLink(key)]],
     connection: () => call("GET", `/admin/associations/${key}/connection`),
     clusterVersion: name === ACCOUNTS.name ? readClusterVersion : undefined,
+    importRoute: `/admin/associations/${key}/accounts/import`,
+    related: async (kind) => (await call("GET", `/admin/associations/${key}/${kind}`)).items,
     historyRoute: `/admin/history?association=${key}&`,
     historyHref: (filter) => `#history?${new URLSearchParams({ association: key, ...filter })}`,
   });

@@ -105,7 +105,7 @@ function customerJobLink(job) {
   if (job.kind === "backup") return { name, href };
   return {
     name: `${associationName(job.associationKey)}: ${name}`,
-    href: ["target", "key"].includes(job.kind) ? `#associations/${job.associationKey}` : href,
+    href: ["target", "key", "provider"].includes(job.kind) ? `#associations/${job.associationKey}` : href,
   };
 }
 

@@ -10,7 +10,7 @@ import { OPERATORS } from "./console_operators.js";
 import { overviewView } from "./console_overview.js";
 import { siteAt } from "./console_parts.js";
 import { accountSearchView } from "./console_search.js";
-import { PROVIDERS } from "/web/providers.js";
+import { CONSOLE_WORDS, PROVIDERS } from "/web/providers.js";
 import { iconOf } from "/web/resource_titles.js";
 import { detailView, listView } from "/web/resource_views.js";
 import { TARGETS } from "/web/targets.js";
@@ -58,7 +58,7 @@ const ownSite = (/** @type {Resource} */ { name }) => siteAt(name);
 const operatorsSite = () => siteAt("operators", { href: undefined, allows: (verb) => verb !== "update" });
 const operators = { ...placeOf(OPERATORS, operatorsSite, "key"), one: undefined };
 /** People who log in to the console own no jobs. */
-const providers = placeOf({ ...PROVIDERS, hasDependents: false }, ownSite);
+const providers = placeOf({ ...PROVIDERS, hasDependents: false, say: CONSOLE_WORDS }, ownSite);
 
 /** @type {Place[]} */
 export const PLACES = [

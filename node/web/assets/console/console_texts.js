@@ -40,7 +40,7 @@ addTexts({
 
   // Overview
   overview: ["Overview", "Übersicht"],
-  needsYou: ["Needs you", "Braucht Sie"],
+  needsYou: ["Problems", "Probleme"],
   isCritical: ["Critical", "Kritisch"],
   isWarning: ["Warning", "Warnung"],
   concerns: ["This concerns {names}.", "Das betrifft {names}."],

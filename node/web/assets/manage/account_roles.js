@@ -1,86 +1,119 @@
-// Roles with which the form of a new account begins. A role only proposes values, and the server does not know it.
+// The role in the form of an account. The server knows the roles, and stores which fields differ from one.
 
 import { session } from "/web/api.js";
 import { hasVersion } from "./cluster_version.js";
-import { PARTNER_FOLDERS } from "./folders.js";
+import { valueOf } from "./resource_settings.js";
 import { wordsOf } from "./resource_words.js";
-import { MANAGEMENT_SCOPES } from "./scopes.js";
+import { splitScopes } from "./scopes.js";
 
+/** @typedef {import("./resource_types.js").Collection} Collection */
 /** @typedef {import("./resource_types.js").Item} Item */
-/** @typedef {import("./resource_types.js").Site} Site */
+/** @typedef {import("./resource_types.js").Setting} Setting */
 
-const say = wordsOf("roles", {
+const say = wordsOf("role", {
   role: ["Role", "Rolle"],
-  partner: ["Partner: sends to “in”, fetches from “out”", "Partner: sendet nach „in“, holt aus „out“"],
-  colleague: ["Colleague: works in a folder of their own", "Kollege: arbeitet in einem eigenen Ordner"],
-  auditor: ["Auditor: reads all files and the history", "Prüfer: liest alle Dateien und den Verlauf"],
-  admin: ["Administrator: manages everything", "Administrator: verwaltet alles"],
+  none: ["No role", "Keine Rolle"],
+  changeHint: [
+    "Another role replaces the rights, the folders and the administration rights.",
+    "Eine andere Rolle ersetzt die Rechte, die Ordner und die Verwaltungsrechte.",
+  ],
+  name_partner: ["Partner", "Partner"],
+  name_colleague: ["Colleague", "Kollege"],
+  name_auditor: ["Auditor", "Prüfer"],
+  name_administrator: ["Administrator", "Administrator"],
+  name_device: ["Device", "Gerät"],
+  text_partner: ["sends to “in”, fetches from “out”", "sendet nach „in“, holt aus „out“"],
+  text_colleague: ["works in a folder of their own", "arbeitet in einem eigenen Ordner"],
+  text_auditor: ["reads all files and the history", "liest alle Dateien und den Verlauf"],
+  text_administrator: ["manages everything", "verwaltet alles"],
+  text_device: ["only uploads, like a camera or scanner", "lädt nur hoch, wie eine Kamera oder ein Scanner"],
 });
 
-/** @type {Record<string, {accessRights: string, chroot?: string, folders?: Item[], scopes?: string[]}>} */
-const ROLES = {
-  partner: { accessRights: "RO", folders: PARTNER_FOLDERS },
-  colleague: { accessRights: "RW" },
-  auditor: { accessRights: "RO", chroot: "/", scopes: ["history.read", "ftpaccount.list", "ftpaccount.get"] },
-  admin: { accessRights: "RW", chroot: "/", scopes: MANAGEMENT_SCOPES },
-};
+/**
+ * Returns the name of a role for people.
+ * @param {string} name
+ */
+export function roleName(name) {
+  return say.has(`name_${name}`) ? say(`name_${name}`) : name;
+}
 
 /**
- * Returns the values that the chosen role proposes.
+ * Returns what a role is for, or an empty text.
+ * @param {Item} role
+ * @returns {string}
+ */
+export function roleText({ name, description }) {
+  return description || (say.has(`text_${name}`) ? say(`text_${name}`) : "");
+}
+
+/**
+ * Returns the role that the values of a form name; an empty object for none.
+ * @param {Collection} at
  * @param {Item} values
- */
-export function roleOf({ role }) {
-  return ROLES[role];
-}
-
-/**
- * Returns the choice of a role among those whose main scope the user can grant.
- * @param {Site} site
- * @returns {import("./resource_types.js").Setting}
- */
-export function roleSetting({ canGrant = () => true }) {
-  /** @type {Record<string, string>} */
-  const needed = { auditor: "history.read", admin: "ftpaccount.update" };
-  const roles = Object.keys(ROLES).filter((role) => !needed[role] || canGrant(needed[role]));
-  const options = roles.map((role) => [role, say(role)]);
-  return { name: "role", label: say("role"), type: "choice", options, initial: "colleague" };
-}
-
-/**
- * Returns the boxes that turn sharing and purging off. They are checked for a partner, and where the user's own are.
- * @param {string | undefined} clusterVersion
- * @param {Item} [account]
- * @returns {import("./resource_types.js").Setting[]}
- */
-export function optionSettings(clusterVersion, account) {
-  const isOffFor = (/** @type {string} */ role) => role === "partner" && hasVersion(clusterVersion, "0.5");
-  return Object.entries({ allowSharing: "noSharing", allowPurging: "noPurging" }).map(([name, key]) => ({
-    name,
-    key,
-    type: "flag",
-    fold: "options",
-    toForm: (item) => item[name] === false,
-    // A new account leaves the default out, because older nodes do not know the field.
-    toApi: (isOff) => (isOff || account ? !isOff : undefined),
-    follow: account ? undefined : ({ role }) => isOffFor(role) || session.me?.[name] === false,
-  }));
-}
-
-/**
- * Replaces the role in the body of a new account by its folders and scopes. Those of the form come on top.
- * @param {Item} body
- * @param {Site} site
  * @returns {Item}
  */
-export function withRole({ role, ...body }, { canGrant = () => true }) {
-  const { folders = [], scopes = [] } = ROLES[role] ?? {};
-  /** @type {Item[]} */
-  const own = body.folders ?? [];
-  const allFolders = [...folders.filter(({ name }) => !own.some((folder) => folder.name === name)), ...own];
-  const allScopes = new Set([...scopes.filter(canGrant), ...(body.scopes?.split(" ") ?? [])]);
+export function roleOf(at, { role }) {
+  return at.related.roles?.find(({ name }) => name === role) ?? {};
+}
+
+/**
+ * Returns the choice of a role among those whose scopes the user can grant.
+ * @param {Collection} at
+ * @param {Item} [item] Account or rule, whose role stays in the list.
+ * @returns {Setting}
+ */
+export function roleSetting(at, item) {
+  const { canGrant = () => true } = at.site;
+  // An administrator with fewer scopes passes on those that it has.
+  const needed = (/** @type {Item} */ { name, scopes }) =>
+    name === "administrator" ? ["ftpaccount.update"] : splitScopes(scopes);
+  const offered = (at.related.roles ?? []).filter((role) => role.name === item?.role || needed(role).every(canGrant));
+  const options = offered.map((role) => [role.name, [roleName(role.name), roleText(role)].filter(Boolean).join(": ")]);
   return {
-    ...body,
-    ...(allFolders.length > 0 && { folders: allFolders }),
-    ...(allScopes.size > 0 && { scopes: [...allScopes].join(" ") }),
+    name: "role",
+    label: say("role"),
+    type: "choice",
+    options: [...options, [null, say("none")]],
+    toForm: ({ role }) => role ?? null,
+    show: roleName,
   };
+}
+
+/**
+ * Works like `roleSetting` for an account.
+ * @param {Collection} at
+ * @param {Item} [account]
+ * @returns {Setting}
+ */
+export function accountRoleSetting(at, account) {
+  return { ...roleSetting(at, account), initial: "colleague", hint: account && say("changeHint") };
+}
+
+/**
+ * Lets a setting of a new account show the value of the chosen role, until the user enters another one.
+ * @param {Collection} at
+ * @param {Setting} setting
+ * @returns {Setting}
+ */
+export function followingRole(at, setting) {
+  const { name } = setting;
+  if (name !== "allowSharing" && name !== "allowPurging") {
+    return { ...setting, follow: (values) => valueOf(setting, roleOf(at, values)) ?? setting.initial };
+  }
+  // These would end the rollback of an older cluster. The user's own prohibitions pass on in any case.
+  const isKnown = hasVersion(at.clusterVersion, "0.5");
+  return { ...setting, follow: (values) => (isKnown && roleOf(at, values)[name] === false) || session.me?.[name] === false };
+}
+
+/**
+ * Completes the body of a new account. A field that it lacks would follow the role, so an emptied one becomes null.
+ * @param {Item} body
+ * @param {Item} values
+ * @param {Item} role
+ * @returns {Item}
+ */
+export function withRole(body, values, role) {
+  const isEmptied = (/** @type {string} */ name) => name in role && name in values && !(name in body);
+  const emptied = Object.keys(role).filter((name) => isEmptied(name) && !["description", "folders"].includes(name));
+  return { ...Object.fromEntries(emptied.map((name) => [name, name === "scopes" ? "" : null])), ...body };
 }

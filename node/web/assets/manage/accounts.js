@@ -7,12 +7,13 @@ import { formatSize, formatTime, visibleName } from "/web/format.js";
 import { timeOf, twoLines } from "/web/table.js";
 import { showToast } from "/web/toasts.js";
 import { activitySections } from "./account_activity.js";
+import { importAction } from "./account_import.js";
 import { folderParts } from "./folder_control.js";
 import { appPasswordsSection, invitationFact, invite, inviteAction, withdrawAction } from "./account_logins.js";
-import { optionSettings, roleOf, roleSetting, withRole } from "./account_roles.js";
-import { hasVersion } from "./cluster_version.js";
-import { DESCRIPTION, LIMITS, PATTERNS, expiryStateOf } from "./common_settings.js";
+import { accountRoleSetting, followingRole, roleName, roleOf, withRole } from "./account_roles.js";
+import { DESCRIPTION, expiryStateOf } from "./common_settings.js";
 import { folderRightsSettings, withRootRights } from "./folders.js";
+import { GRANT_WORDS, grantSettings, rightsText } from "./grant_settings.js";
 import { wordsOf } from "./resource_words.js";
 import { accountScopesSetting } from "./scopes.js";
 import { code, confirm } from "./view_parts.js";
@@ -22,6 +23,7 @@ import { code, confirm } from "./view_parts.js";
 /** @typedef {import("./resource_types.js").Values} Values */
 
 const say = wordsOf("accounts", {
+  ...GRANT_WORDS,
   text: [
     "People, partners and devices log in with an account: by SFTP, FTP, WebDAV and in the browser.",
     "Menschen, Partner und Geräte melden sich mit einem Konto an: per SFTP, FTP, WebDAV und im Browser.",
@@ -33,6 +35,11 @@ const say = wordsOf("accounts", {
     "Its sessions and transfers end at once. Its files stay.",
     "Seine Sitzungen und Übertragungen enden sofort. Seine Dateien bleiben.",
   ],
+  closed: ["Closed", "Geschlossen"],
+  closedText: [
+    "The person has left the provider or directory, or no rule admits the person.",
+    "Die Person ist beim Anbieter oder im Verzeichnis ausgeschieden, oder keine Regel lässt sie zu.",
+  ],
   username: ["Name", "Name"],
   usernameFault: [
     "Use up to 128 characters. Only a mail address may contain “@”.",
@@ -43,6 +50,10 @@ const say = wordsOf("accounts", {
   chrootHint: [
     "The account sees only this folder. “/” is everything.",
     "Das Konto sieht nur diesen Ordner. „/“ ist alles.",
+  ],
+  chrootTaken: [
+    "Another account has this folder. Choose another name or folder.",
+    "Ein anderes Konto hat diesen Ordner. Wählen Sie einen anderen Namen oder Ordner.",
   ],
   password: ["Password", "Passwort"],
   passwordFault: [
@@ -59,15 +70,9 @@ const say = wordsOf("accounts", {
   emailFault: ["Enter one address, such as anna@example.com.", "Geben Sie eine Adresse wie anna@example.com ein."],
   awaitInvitation: ["Send an invitation instead", "Stattdessen eine Einladung senden"],
   mustChangePassword: ["Must set a new password at the next login", "Muss beim nächsten Anmelden das Passwort ändern"],
-  foldersFault: [
-    "Each folder needs its own name and its own directory, within your rights.",
-    "Jeder Ordner braucht einen eigenen Namen und ein eigenes Verzeichnis, im Rahmen Ihrer Rechte.",
-  ],
-  folderCount: ["{count} folder|{count} folders", "{count} Ordner|{count} Ordner"],
-  ownRights: ["Single rights", "Einzelne Rechte"],
+  overrideCount: ["{count} exception|{count} exceptions", "{count} Ausnahme|{count} Ausnahmen"],
+  overrides: ["Differs from its role in", "Weicht von der Rolle ab bei"],
   lastLogin: ["Last login", "Letzte Anmeldung"],
-  strictNames: ["Also for downloads and deletions", "Auch beim Herunterladen und Löschen"],
-  loginFold: ["SSH keys and second factor", "SSH-Schlüssel und zweiter Faktor"],
   rsaKey: ["SSH public keys", "Öffentliche SSH-Schlüssel"],
   rsaKeyPlaceholder: ["ssh-ed25519 AAAA…", "ssh-ed25519 AAAA…"],
   rsaKeyHint: ["One a line. With a key, the password is optional.", "Einer pro Zeile. Das Passwort ist dann optional."],
@@ -81,59 +86,9 @@ const say = wordsOf("accounts", {
   ],
   keyCount: ["{count} key|{count} keys", "{count} Schlüssel|{count} Schlüssel"],
   removePassword: ["Remove the password", "Passwort entfernen"],
-  selfService: ["May change its own password and keys", "Darf Passwort und Schlüssel selbst ändern"],
-  requireTotp: ["Must use a second factor", "Muss einen zweiten Faktor nutzen"],
-  requireTotpHint: [
-    "The person sets up an authenticator app at the next login in the browser.",
-    "Die Person richtet bei der nächsten Anmeldung im Browser eine Authenticator-App ein.",
-  ],
-  requireKeyAndPassword: ["SSH needs both a key and the password", "SSH verlangt Schlüssel und Passwort"],
   restrictionsFold: ["End date, protocols and file names", "Enddatum, Protokolle und Dateinamen"],
   expiresAt: ["Valid until", "Gültig bis"],
   expiresAtHint: ["Empty for no end.", "Leer für unbegrenzt."],
-  protocols: ["Only these protocols (none for all)", "Nur diese Protokolle (keines für alle)"],
-  protocols_ftp: ["FTP without encryption", "FTP ohne Verschlüsselung"],
-  protocols_ftps: ["FTPS", "FTPS"],
-  protocols_sftp: ["SFTP and SCP", "SFTP und SCP"],
-  protocols_webdav: ["WebDAV", "WebDAV"],
-  protocols_http: ["Browser and REST", "Browser und REST"],
-  allowedNames: ["Only these file names", "Nur diese Dateinamen"],
-  allowedNamesHint: ["One pattern a line, such as *.csv.", "Ein Muster pro Zeile, etwa *.csv."],
-  deniedNames: ["Never these file names", "Nie diese Dateinamen"],
-  namesFault: [
-    "Enter up to 64 patterns such as *.csv, without a folder.",
-    "Geben Sie bis zu 64 Muster wie *.csv ein, ohne Ordner.",
-  ],
-  optionsFold: ["Sharing and bin", "Teilen und Papierkorb"],
-  noSharing: ["May not share files by link", "Darf keine Dateien per Link teilen"],
-  noSharingHint: ["Its existing links are suspended.", "Seine bestehenden Links werden ausgesetzt."],
-  noPurging: ["May not remove files from the bin", "Darf nichts aus dem Papierkorb entfernen"],
-  clientsFold: ["Devices and old programs", "Geräte und alte Programme"],
-  createParents: ["Create missing folders for uploads", "Fehlende Ordner beim Hochladen anlegen"],
-  createParentsHint: [
-    "For cameras and scanners that upload to a folder without creating it first.",
-    "Für Kameras und Scanner, die in einen Ordner hochladen, ohne ihn vorher anzulegen.",
-  ],
-  convertAscii: ["Convert line ends in FTP text mode", "Zeilenenden im FTP-Textmodus umwandeln"],
-  convertAsciiHint: [
-    "For programs that transfer text in ASCII mode. Pictures and archives can be damaged in that mode.",
-    "Für Programme, die Text im ASCII-Modus übertragen. Bilder und Archive können in diesem Modus Schaden nehmen.",
-  ],
-  allowSha1: ["Accept SSH logins signed with SHA-1", "SSH-Anmeldungen mit SHA-1-Signatur annehmen"],
-  allowSha1Hint: [
-    "Less secure; for old programs with an RSA key. It works only if the operator allows old SFTP clients.",
-    "Weniger sicher; für alte Programme mit RSA-Schlüssel. Wirkt nur, wenn der Betreiber alte SFTP-Clients zulässt.",
-  ],
-  publishUnconfirmed: ["Accept FTP uploads without confirmation", "FTP-Uploads ohne Bestätigung annehmen"],
-  publishUnconfirmedHint: [
-    "For devices that hang up right after a file. A cut-off file may then count as complete.",
-    "Für Geräte, die nach einer Datei sofort trennen. Eine abgebrochene Datei kann dann als vollständig gelten.",
-  ],
-  trustCloseNotify: ["Accept FTPS uploads without confirmation", "FTPS-Uploads ohne Bestätigung annehmen"],
-  trustCloseNotifyHint: [
-    "The same, but only for encrypted uploads that end in order. Some programs also end so when they give up.",
-    "Dasselbe, aber nur für verschlüsselte Uploads mit geordnetem Ende. So enden manche Programme auch beim Abbruch.",
-  ],
   stored: ["Stored", "Gespeichert"],
   entryCount: ["{count} item|{count} items", "{count} Eintrag|{count} Einträge"],
   secondFactor: ["Second factor", "Zweiter Faktor"],
@@ -164,9 +119,6 @@ const say = wordsOf("accounts", {
 });
 
 const PASSWORD_MIN_LENGTH = 8;
-const PROTOCOLS = ["sftp", "ftps", "ftp", "webdav", "http"];
-/** @type {ReturnType<typeof optionSettings>[number]} */
-const TRUST_CLOSE_NOTIFY = { name: "trustCloseNotify", type: "flag", fold: "clients" };
 
 /**
  * Returns the time at which an account expires, in Unix milliseconds.
@@ -209,22 +161,91 @@ function usageOf({ usage, maxBytes }) {
 }
 
 /** @param {Item} account */
-function rightsOf({ accessRights, rights, folders, scopes }) {
-  const parts = [
-    say(rights ? "ownRights" : `accessRights_${accessRights}`),
-    folders && say("folderCount", { count: folders.length }),
-    scopes && say("administrator"),
-  ];
-  return parts.filter(Boolean).join(", ");
+function rightsOf(account) {
+  const { role, overrides } = account;
+  if (!role) return rightsText(account, say);
+  return [roleName(role), overrides.length > 0 && say("overrideCount", { count: overrides.length })].filter(Boolean).join(", ");
 }
 
 /**
- * Proposes a folder of its own. The name of an account may have characters that would lead to another one.
+ * Returns the labels of the settings in which an account differs from its role.
+ * @param {Item} account
+ * @param {Collection} at
+ */
+function overridesText(account, at) {
+  const settings = at.settingsOf(account);
+  /** @param {string} field */
+  const labelOf = (field) => {
+    if (field.startsWith("folders/")) return `${say("folder")} ${field.slice("folders/".length)}`;
+    const key = settings.find(({ name }) => name === field)?.key ?? field;
+    return field === "scopes" ? say("scopesFold") : say(key);
+  };
+  return account.overrides.map(labelOf).join(", ");
+}
+
+/**
+ * Proposes the folder of the role, or one of its own. The name may have characters that would lead to another one.
+ * @param {Collection} at
  * @param {Values} values
  */
-function ownFolder({ username, role }) {
-  if (roleOf({ role }).chroot) return "/";
-  return username ? `/${username.replace(/[/\\]|^\.+$/g, "_")}` : "";
+function ownFolder(at, values) {
+  const pattern = roleOf(at, values).chroot ?? "/{name}";
+  const name = values.username.replace(/[/\\]|^\.+$/g, "_");
+  return name || !pattern.includes("{name}") ? pattern.replaceAll("{name}", () => name) : "";
+}
+
+/**
+ * @param {Collection} at
+ * @param {Item} [account]
+ * @returns {(import("./resource_types.js").Setting | false | undefined)[]}
+ */
+function settingsOf(at, account) {
+  const { site, clusterVersion } = at;
+  /** @param {import("./resource_types.js").Setting} setting */
+  const fromRole = (setting) => (account || setting.name === "folders" ? setting : followingRole(at, setting));
+  return [
+    at.related.roles && !account?.provider && accountRoleSetting(at, account),
+    { name: "username", isRequired: true, isNarrow: true, isFormOnly: true },
+    fromRole({ name: "accessRights", choices: ["RW", "RO", "WO"], initial: "RW", isNarrow: true }),
+    {
+      name: "chroot",
+      isRequired: true,
+      fault: "pathFault",
+      follow: account ? undefined : (values) => ownFolder(at, values),
+      ...folderParts(site),
+    },
+    {
+      name: "password",
+      type: "secret",
+      initial: generatePassword(),
+      isSecret: true,
+      isShown: ({ removePassword, awaitInvitation }) => !removePassword && !awaitInvitation,
+    },
+    !account && { name: "awaitInvitation", type: "flag" },
+    { name: "email" },
+    DESCRIPTION,
+    ...folderRightsSettings(() => !account?.provider).map(fromRole),
+    {
+      name: "rsaKey",
+      type: "lines",
+      fold: "login",
+      keepsEmpty: true,
+      show: (keys) => say("keyCount", { count: keys.trim().split("\n").length }),
+      // Without `ftpaccount.get` the account comes from the list, which has no keys.
+      ...(account && !("rsaKey" in account) && { isSecret: true, hint: say("unseenKeysHint") }),
+    },
+    account && { name: "removePassword", type: "flag", fold: "login", isShown: ({ rsaKey }) => rsaKey },
+    { name: "mustChangePassword", type: "flag", fold: "login" },
+    {
+      name: "expiresAt",
+      type: "date",
+      fold: "restrictions",
+      isNarrow: true,
+      toForm: endOf,
+      toApi: (time) => time && new Date(time).toISOString(),
+    },
+    ...[...grantSettings(clusterVersion), ...accountScopesSetting(site, account)].map(fromRole),
+  ];
 }
 
 /**
@@ -241,10 +262,16 @@ async function resetTotp(account, at) {
 export const ACCOUNTS = {
   name: "accounts",
   hasDependents: true,
+  uses: ["roles"],
+  hasStableRelated: true,
+  importer: importAction,
   say,
   nameOf: ({ username }) => username,
   noteOf: ({ description }) => description,
-  stateOf: (account) => expiryStateOf({ ...account, expiresAt: endOf(account) }),
+  stateOf: (account) =>
+    account.closedByProvider
+      ? { tone: "idle", text: say("closed"), reason: say("closedText") }
+      : expiryStateOf({ ...account, expiresAt: endOf(account) }),
   columns: () => [
     {
       label: say("chroot"),
@@ -255,76 +282,12 @@ export const ACCOUNTS = {
     { label: say("lastLogin"), show: ({ lastLoginAt }) => timeOf(lastLoginAt), sort: "lastLoginAt" },
     { label: say("stored"), show: usageOf },
   ],
-  settings: ({ site, clusterVersion }, account) => [
-    !account && roleSetting(site),
-    { name: "username", isRequired: true, isNarrow: true, isFormOnly: true },
-    {
-      name: "accessRights",
-      choices: ["RW", "RO", "WO"],
-      initial: "RW",
-      isNarrow: true,
-      follow: account ? undefined : (values) => roleOf(values).accessRights,
-    },
-    {
-      name: "chroot",
-      isRequired: true,
-      fault: "pathFault",
-      follow: account ? undefined : ownFolder,
-      ...folderParts(site),
-    },
-    {
-      name: "password",
-      type: "secret",
-      initial: generatePassword(),
-      isSecret: true,
-      isShown: ({ removePassword, awaitInvitation }) => !removePassword && !awaitInvitation,
-    },
-    !account && { name: "awaitInvitation", type: "flag" },
-    { name: "email" },
-    DESCRIPTION,
-    ...folderRightsSettings(() => !account?.provider),
-    {
-      name: "rsaKey",
-      type: "lines",
-      fold: "login",
-      keepsEmpty: true,
-      show: (keys) => say("keyCount", { count: keys.trim().split("\n").length }),
-      // Without `ftpaccount.get` the account comes from the list, which has no keys.
-      ...(account && !("rsaKey" in account) && { isSecret: true, hint: say("unseenKeysHint") }),
-    },
-    account && { name: "removePassword", type: "flag", fold: "login", isShown: ({ rsaKey }) => rsaKey },
-    {
-      name: "selfService",
-      type: "flag",
-      fold: "login",
-      follow: account ? undefined : (values) => Boolean(roleOf(values).scopes) || values.awaitInvitation,
-    },
-    { name: "mustChangePassword", type: "flag", fold: "login" },
-    { name: "requireTotp", type: "flag", fold: "login" },
-    { name: "requireKeyAndPassword", type: "flag", fold: "login" },
-    {
-      name: "expiresAt",
-      type: "date",
-      fold: "restrictions",
-      isNarrow: true,
-      toForm: endOf,
-      toApi: (time) => time && new Date(time).toISOString(),
-    },
-    { name: "protocols", type: "flags", choices: PROTOCOLS, fold: "restrictions" },
-    { name: "allowedNames", ...PATTERNS, fault: "namesFault", fold: "restrictions" },
-    { name: "deniedNames", ...PATTERNS, fault: "namesFault", fold: "restrictions" },
-    { name: "strictNames", type: "flag", fold: "restrictions" },
-    ...optionSettings(clusterVersion, account),
-    ...LIMITS,
-    { name: "createParents", type: "flag", fold: "clients" },
-    { name: "publishUnconfirmed", type: "flag", fold: "clients" },
-    ...(hasVersion(clusterVersion, "0.6") ? [TRUST_CLOSE_NOTIFY] : []),
-    { name: "convertAscii", type: "flag", fold: "clients" },
-    { name: "allowSha1", type: "flag", fold: "clients" },
-    ...accountScopesSetting(site, account),
-  ],
-  prepare: ({ removePassword, ...plain }, values, account, site) => {
-    const body = withRole(withRootRights(plain, values), site);
+  settings: settingsOf,
+  prepare: ({ removePassword, ...plain }, values, account, _, at) => {
+    const role = account ? {} : roleOf(at, values);
+    const body = withRole(withRootRights(plain, values), values, role);
+    // The server checks that a folder which the role proposes belongs to no other account.
+    if (role.chroot?.replaceAll("{name}", () => values.username) === values.chroot) delete body.chroot;
     // The server would otherwise cap the folders, which the form shows unchanged.
     if (body.accessRights && values.folders && account?.folders && !("folders" in body)) body.folders = account.folders;
     if (body.password && [...body.password].length < PASSWORD_MIN_LENGTH) {
@@ -334,10 +297,12 @@ export const ACCOUNTS = {
   },
   faults: [
     { code: "missing-field", field: "password", setting: "password", text: "needsSecret" },
+    { code: "conflict", field: "chroot", setting: "chroot", text: "chrootTaken" },
     { code: "already-exists", setting: "username", text: "usernameTaken" },
   ],
-  facts: (account) => [
+  facts: (account, at) => [
     [say("login"), code(account.login)],
+    account.overrides?.length > 0 && [say("overrides"), overridesText(account, at)],
     account.lastLoginAt && [say("lastLogin"), formatTime(account.lastLoginAt)],
     invitationFact(account),
     account.usage && [say("stored"), usageOf(account)],

@@ -10,6 +10,7 @@ import { detailView, listView } from "./resource_views.js";
 /** @type {Record<string, () => Promise<import("./resource_types.js").Resource>>} */
 const DESCRIPTIONS = {
   accounts: async () => (await import("./accounts.js")).ACCOUNTS,
+  roles: async () => (await import("./roles.js")).ROLES,
   users: async () => (await import("./api_keys.js")).API_KEYS,
   providers: async () => (await import("./providers.js")).PROVIDERS,
   flows: async () => (await import("./flows.js")).FLOWS,
@@ -24,6 +25,7 @@ const DESCRIPTIONS = {
 /** @type {Record<string, string>} */
 const RELATED_SCOPES = {
   accounts: "ftpaccount.list",
+  roles: "ftpaccount.list ftpaccount.create",
   targets: "target.manage",
   keys: "key.manage",
   flows: "flow.manage",
@@ -41,7 +43,7 @@ function listAccounts(pageCount, search = {}) {
 
 /** @param {string} name */
 async function listRelated(name) {
-  if (!can(RELATED_SCOPES[name])) return undefined;
+  if (!RELATED_SCOPES[name].split(" ").some(can)) return undefined;
   return name === "accounts" ? call("GET", "/ftpaccounts") : (await readPages(`/${name}`, Infinity)).items;
 }
 
@@ -59,6 +61,7 @@ async function getAccount(id) {
  */
 const ACCOUNT_SITE = {
   itemsRoute: "/ftpaccounts/id",
+  importRoute: "/ftpaccounts/import",
   isSearched: true,
   allows: (verb) => can(`ftpaccount.${verb}`),
   requests: {
@@ -70,6 +73,17 @@ const ACCOUNT_SITE = {
   },
   connection: () => session.me.connection,
   clusterVersion: async () => (await call("GET", "/me")).clusterVersion,
+};
+
+/** The routes of roles take the name in place of the ID. */
+const byName = (/** @type {Item} */ role) => ({ ...role, id: role.name });
+
+/** @type {Partial<Site>} */
+const ROLE_SITE = {
+  requests: {
+    list: async () => ({ items: (await call("GET", "/roles")).items.map(byName) }),
+    get: async (name) => byName(await call("GET", `/roles/${name}`)),
+  },
 };
 
 /**
@@ -86,6 +100,7 @@ function siteOf(name) {
     related: listRelated,
     historyHref: (filter) => can("history.read") && `#manage/history?${new URLSearchParams(filter)}`,
     ...(name === "accounts" && ACCOUNT_SITE),
+    ...(name === "roles" && ROLE_SITE),
   };
 }
 

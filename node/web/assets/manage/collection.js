@@ -66,9 +66,10 @@ export class Collection {
     return !isReadOnly && !isOverview && (allows?.(verb) ?? true);
   }
 
-  async #readRelated(names = this.resource.uses ?? []) {
+  /** Reads the items of the resources that the settings refer to. */
+  async readRelated() {
     const read = async (/** @type {string} */ name) => (this.related[name] = await this.site.related?.(name));
-    await Promise.all(names.map(read));
+    await Promise.all((this.resource.uses ?? []).map(read));
   }
 
   /**
@@ -76,14 +77,14 @@ export class Collection {
    * @param {Values} [search]
    */
   async list(pageCount, search) {
-    const [page] = await Promise.all([this.requests.list(pageCount, search), this.#readRelated()]);
+    const [page] = await Promise.all([this.requests.list(pageCount, search), this.readRelated()]);
     await this.site.complete?.(page.items);
     return page;
   }
 
   /** @param {string} id */
   async get(id) {
-    const [item] = await Promise.all([this.requests.get(id), this.#readRelated()]);
+    const [item] = await Promise.all([this.requests.get(id), this.readRelated()]);
     await this.site.complete?.([item]);
     return item;
   }
@@ -153,7 +154,7 @@ export class Collection {
     /** @type {(values: Values, changed: Values) => Promise<unknown>} */
     const save = async (values, changed) => {
       const plain = bodyOf(settings, values, changed, item);
-      const body = prepare?.(plain, values, item, this.site) ?? plain;
+      const body = prepare?.(plain, values, item, this.site, this) ?? plain;
       const isWanted =
         (await this.#accepts({ ...item, ...body }, common("save"), item)) &&
         (!item || !hasDependents || (await confirmChange(this.routeOf(item.id), body)));
@@ -186,7 +187,8 @@ export class Collection {
    */
   async add(proposed) {
     this.clusterVersion = await this.site.clusterVersion?.();
-    await Promise.all([this.#readRelated(), this.#readRelated(this.resource.proposesFrom ?? [])]);
+    const { hasStableRelated, uses = [] } = this.resource;
+    if (!hasStableRelated || !uses.every((name) => name in this.related)) await this.readRelated();
     const saved = await this.#showForm(undefined, proposed);
     if (!saved) return undefined;
     this.refresh();
@@ -243,7 +245,7 @@ export class Collection {
   actionsOf(item) {
     const isOwn = !this.resource.isFixed?.(item);
     const canChange = isOwn && this.allows("update");
-    const canDelete = isOwn && this.allows("delete");
+    const canDelete = isOwn && this.allows("delete") && !this.resource.isPermanent?.(item);
     const isStopped = item.enabled && item.status?.stoppedReason;
     const [icon, verb] = item.enabled ? ["pause", "disable"] : ["resume", "enable"];
     const takeOver = () => this.#toggle({ ...item, enabled: false });

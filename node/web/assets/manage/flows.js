@@ -8,7 +8,7 @@ import { timeOf, twoLines } from "/web/table.js";
 import { showToast } from "/web/toasts.js";
 import { DESCRIPTION, EXCLUDE, MATCH, relatedName, relatedOptions, timeZoneSetting } from "./common_settings.js";
 import { finishedSection, jobsSection } from "./flow_jobs.js";
-import { proposalsFor } from "./flow_proposals.js";
+import { flowProposals } from "./flow_proposals.js";
 import { NEW_SERVER, previewNotes, removeUnused, submitFlow } from "./flow_saving.js";
 import { stepName, stepsControl, stepsText } from "./flow_steps.js";
 import { folderParts } from "./folder_control.js";
@@ -51,7 +51,7 @@ const say = wordsOf("flows", {
   "server.password": ["Password", "Passwort"],
   partnerKey: ["Encrypt for the partner's OpenPGP key", "Für den OpenPGP-Schlüssel des Partners verschlüsseln"],
   partnerKeyPlaceholder: ["Optional", "Optional"],
-  stages: ["Way of a file", "Weg einer Datei"],
+  stages: ["Processing steps", "Verarbeitungsschritte"],
   stageFor: ["{step} for {names}", "{step} für {names}"],
   stageFails: ["fails", "scheitert"],
   jobsPerDay: ["Jobs", "Aufträge"],
@@ -227,7 +227,7 @@ function sections(id, at, current) {
 /** @type {import("./resource_types.js").Resource["settings"]} */
 function settings(at, flow) {
   const more = { fold: "more", isNarrow: true };
-  const proposals = flow ? undefined : proposalsFor(at.related.accounts ?? []);
+  const proposals = flow ? undefined : flowProposals();
   const proposed = (/** @type {string} */ name) => ({ name, follow: proposals?.[name] });
   return [
     !flow && at.related.targets && { name: "purpose", choices: ["route", "send", "fetch"], initial: "route" },
@@ -295,7 +295,6 @@ export const FLOWS = {
   name: "flows",
   say,
   uses: ["targets", "keys"],
-  proposesFrom: ["accounts"],
   nameOf: (flow, at) => flow.description || routeText(flow, at),
   noteOf: (flow, at) => flow.description && routeText(flow, at),
   stateOf: ({ status }) => {

@@ -33,12 +33,6 @@ const say = wordsOf("folders", {
 const FOLDERS_MAX_COUNT = 64;
 const RIGHTS = ["list", "download", "upload", "mkdir", "overwrite", "delete", "rename"];
 
-/** Folders of a partner, who sends files to `in` and fetches them from `out`. */
-export const PARTNER_FOLDERS = [
-  { name: "in", rights: ["upload", "mkdir"] },
-  { name: "out", rights: ["list", "download", "delete"] },
-];
-
 /** @param {string[]} rights */
 function rightsText(rights) {
   return rights.map((right) => say(`rights_${right}`)).join(", ") || say("noRights");

@@ -59,7 +59,7 @@ const say = wordsOf("history", {
     "Ein Knoten antwortet nicht. Seine Ereignisse fehlen hier.",
   ],
   event: ["Event", "Ereignis"],
-  subject: ["Concerns", "Betrifft"],
+  subject: ["File or object", "Datei oder Objekt"],
   actor: ["By", "Von"],
   actor_link: ["Shared link", "Geteilter Link"],
   actor_flow: ["Flow", "Ablauf"],
@@ -85,6 +85,7 @@ const say = wordsOf("history", {
   object_expectation: ["Expectation", "Erwartung"],
   object_key: ["OpenPGP key", "OpenPGP-Schlüssel"],
   object_provider: ["Provider", "Anbieter"],
+  object_role: ["Role", "Rolle"],
   object_brand: ["Brand", "Marke"],
 });
 

@@ -42,6 +42,7 @@ const say = wordsOf("health", {
   kind_mirror: ["Mirror", "Spiegel"],
   kind_retention: ["Retention rule", "Aufbewahrungsregel"],
   kind_target: ["Target", "Ziel"],
+  kind_provider: ["Directory", "Verzeichnis"],
   kind_backup: ["Backup", "Sicherung"],
   kind_recovery: ["Recovery of lost files", "Wiederherstellung"],
 });

@@ -7,7 +7,7 @@ import { iconOf, titleOf } from "./resource_titles.js";
 
 addTexts({
   automate: ["Automate", "Automatisieren"],
-  faultCount: ["{count} needs you|{count} need you", "{count} braucht Sie|{count} brauchen Sie"],
+  faultCount: ["{count} problem|{count} problems", "{count} Problem|{count} Probleme"],
 });
 
 const COUNTS_REFRESH_MS = 20_000;
@@ -18,6 +18,7 @@ const canOneOf = (/** @type {string} */ scopes) => scopes.split("|").some(can);
 const PAGES = [
   ["overview", "flow.manage|expectation.manage|webhook.manage|mirror.manage|history.read", "manage"],
   ["accounts", "ftpaccount.list", "manage"],
+  ["roles", "ftpaccount.update", "manage"],
   ["history", "history.read", "manage"],
   ["users", "user.manage", "manage"],
   ["providers", "ftpaccount.create ftpaccount.update", "manage"],

@@ -16,7 +16,7 @@ import { banners, box, section, tiles } from "./view_parts.js";
 /** @typedef {import("./resource_types.js").Item} Item */
 
 const say = wordsOf("overview", {
-  needsYou: ["Needs you", "Braucht Sie"],
+  needsYou: ["Problems", "Probleme"],
   allIsWell: ["Nothing needs your attention.", "Nichts braucht Ihre Aufmerksamkeit."],
   transfers: ["Transfers", "Übertragungen"],
   owed: ["Files not yet delivered", "Noch nicht zugestellte Dateien"],
@@ -43,10 +43,14 @@ const say = wordsOf("overview", {
   ],
   alertsName: ["Alerts", "Warnungen"],
   address: ["Mail address", "Mailadresse"],
-  console: ["Open the console", "Konsole öffnen"],
-  consoleText: [
-    "It shows machines and disks. The first start has printed its address, as “operator's API”, and the OperatorToken.",
-    "Sie zeigt Rechner und Platten. Der erste Start hat ihre Adresse („operator's API“) und das OperatorToken genannt.",
+  ownMailText: [
+    "This needs a mail server. Add the settings smtp_url, smtp_from and mail_domains, and restart filegrid.",
+    "Dafür fehlt ein Mailserver. Setzen Sie smtp_url, smtp_from und mail_domains, und starten Sie filegrid neu.",
+  ],
+  backup: ["Set up a backup in the console", "Sicherung in der Konsole einrichten"],
+  backupText: [
+    "Open it on the server's machine, with the OperatorToken of the first start. Or run “filegridctl protect”.",
+    "Öffnen Sie sie auf dem Server, mit dem OperatorToken des ersten Starts. Oder starten Sie „filegridctl protect“.",
   ],
 });
 
@@ -77,7 +81,7 @@ function askForAlerts() {
 }
 
 /**
- * Returns the checklist of a new installation. It vanishes once its first three steps are done.
+ * Returns the checklist of a new installation. It vanishes once its steps are done.
  * @param {() => Item[]} sendersOf
  * @param {(action: () => unknown) => unknown} run
  */
@@ -107,14 +111,17 @@ function checklist(sendersOf, run) {
     const hasPartner = accounts.items.some((/** @type {Item} */ account) => !account.scopes);
     const hasAlerts = webhooks.items.some((/** @type {Item} */ webhook) => webhook.types.includes("job.stuck"));
     const hasFile = sendersOf().length > 0;
-    if (hasPartner && hasFile && hasAlerts) return hide();
+    const { installation } = session.me;
+    if (hasPartner && hasFile && hasAlerts && (!installation || installation.hasBackup)) return hide();
     const lacksMail = !hasAlerts && session.me.hasMailServer === false;
     const ask = !hasAlerts && !lacksMail && button(null, say("alerts"), () => run(askForAlerts), { class: "link" });
+    const mailText = installation ? "ownMailText" : "noMailText";
+    const link = { href: installation?.consoleUrl, target: "_blank", rel: "noopener" };
     list.show([
       ["partner", hasPartner, element("a", { href: "#manage/accounts?new=partner" }, say("partner"))],
       ["file", hasFile],
-      ["alerts", hasAlerts, ask, lacksMail ? "noMailText" : "alertsText"],
-      ["console", false],
+      ["alerts", hasAlerts, ask, lacksMail ? mailText : "alertsText"],
+      ...(installation ? [["backup", installation.hasBackup, link.href && element("a", link, say("backup"))]] : []),
     ]);
     part.root.hidden = false;
   };

@@ -1,11 +1,13 @@
-// Description of the providers of single sign-on, for the web client and for the console.
+// Description of LDAP directories and of the providers of single sign-on, for the web client and for the console.
 
 import { call } from "/web/api.js";
 import { choose } from "/web/dialogs.js";
 import { element } from "/web/dom.js";
 import { FieldError, showValues } from "/web/form_dialog.js";
 import { visibleName } from "/web/format.js";
+import { roleName, roleOf, roleSetting } from "./account_roles.js";
 import { LIMITS } from "./common_settings.js";
+import { DIRECTORY_WORDS, directorySettings, testDirectory } from "./directories.js";
 import { folderRightsSettings, withRootRights } from "./folders.js";
 import { wordsOf } from "./resource_words.js";
 import { rowsControl } from "./rows_control.js";
@@ -15,11 +17,15 @@ import { code, showTest } from "./view_parts.js";
 /** @typedef {import("./resource_types.js").Item} Item */
 /** @typedef {import("./resource_types.js").Setting} Setting */
 
-const say = wordsOf("providers", {
+const WORDS = {
+  ...DIRECTORY_WORDS,
   text: [
-    "People log in with their company's account, by OpenID Connect. Their groups decide what they may do.",
-    "Menschen melden sich per OpenID Connect mit ihrem Firmenkonto an. Ihre Gruppen bestimmen ihre Rechte.",
+    "People log in with their company's account. Their groups decide what they may do.",
+    "Menschen melden sich mit ihrem Firmenkonto an. Ihre Gruppen bestimmen ihre Rechte.",
   ],
+  kind: ["Kind", "Art"],
+  kind_oidc: ["OpenID Connect: Entra ID, Keycloak, Okta", "OpenID Connect: Entra ID, Keycloak, Okta"],
+  kind_ldap: ["LDAP or Active Directory", "LDAP oder Active Directory"],
   empty: ["There are no providers yet.", "Es gibt noch keine Anbieter."],
   add: ["New provider", "Neuer Anbieter"],
   deleteText: [
@@ -27,7 +33,10 @@ const say = wordsOf("providers", {
     "Seine Nutzer können sich nicht mehr anmelden. Dateien bleiben.",
   ],
   disableText: ["Its people can no longer log in.", "Seine Nutzer können sich nicht mehr anmelden."],
-  nameHint: ["The login page shows it on a button.", "Die Anmeldeseite zeigt ihn auf einer Schaltfläche."],
+  nameHint: [
+    "With OpenID Connect, the login page shows it on a button.",
+    "Bei OpenID Connect zeigt die Anmeldeseite ihn auf einer Schaltfläche.",
+  ],
   issuer: ["Issuer URL", "Issuer-URL"],
   issuerPlaceholder: ["https://login.example.com", "https://login.example.com"],
   issuerFault: [
@@ -68,38 +77,69 @@ const say = wordsOf("providers", {
   ],
   incomplete: ["Not usable", "Nicht nutzbar"],
   needsExternalUrl: [
-    "The operator must first set external_url for this server.",
-    "Der Betreiber muss zuerst external_url für diesen Server setzen.",
+    "The server first needs the setting external_url.",
+    "Der Server braucht zuerst die Einstellung external_url.",
   ],
-});
+};
+
+const say = wordsOf("providers", WORDS);
+/** The console has no directories. */
+export const CONSOLE_WORDS = wordsOf("signOn", { ...WORDS, title: ["Single sign-on", "Single Sign-on"] });
 
 const RULES_MAX_COUNT = 100;
 
-/** @type {(site: import("./resource_types.js").Site, rule?: Item) => Setting[]} */
-function ruleSettings(site, rule) {
-  const group = { name: "group", isRequired: true, isNarrow: true };
+/** @type {(at: import("./resource_types.js").Collection, rule?: Item) => Setting[]} */
+function ruleSettings(at, rule) {
+  const { site } = at;
+  const group = { name: "group", isRequired: true, isNarrow: site.isOperator };
   if (site.isOperator) return [group, { name: "role", choices: ["viewer", "operator"], isNarrow: true }];
-  const admits = (/** @type {Item} */ { accessRights }) => accessRights !== "none";
+  const admits = (/** @type {Item} */ { accessRights, role }) => role || accessRights !== "none";
   const hint = say("personHint", { name: "{name}" });
   return [
     group,
+    { ...roleSetting(at, rule), initial: null, isNarrow: true },
     {
       name: "accessRights",
       choices: ["RW", "RO", "WO", "none"],
       isNarrow: true,
       toForm: ({ accessRights, chroot }) => accessRights ?? (chroot ? "RW" : "none"),
       toApi: (value) => (value === "none" ? null : value),
+      isShown: ({ role }) => !role || (role === rule?.role && rule?.accessRights),
     },
-    { name: "chroot", isRequired: true, initial: "/home/{name}", hint, isShown: admits },
+    {
+      name: "chroot",
+      isRequired: true,
+      hint,
+      isShown: admits,
+      follow: rule ? undefined : (values) => roleOf(at, values).chroot ?? "/home/{name}",
+    },
     ...folderRightsSettings(),
     ...LIMITS.map((setting) => ({ ...setting, isShown: admits })),
     ...accountScopesSetting(site, rule),
   ];
 }
 
+/**
+ * Returns the control for the rules. A rule keeps the fields that only the API can set.
+ * @param {import("./resource_types.js").Collection} at
+ */
+function rulesControl(at) {
+  return rowsControl(
+    (rule) => ruleSettings(at, rule),
+    say,
+    RULES_MAX_COUNT,
+    (body, values, rule) => {
+      const shown = ruleSettings(at, rule).map(({ name }) => name);
+      const kept = Object.entries(rule ?? {}).filter(([name]) => !shown.includes(name));
+      return { ...Object.fromEntries(kept), ...withRootRights(body, values) };
+    },
+  );
+}
+
 /** @param {Item} rule */
 function ruleText({ group, role, accessRights, chroot, folders = [], scopes }) {
-  const rights = role ? [say(`role_${role}`)] : [accessRights && say(`accessRights_${accessRights}`), chroot];
+  const name = role && (chroot ? roleName(role) : say(`role_${role}`));
+  const rights = [name, accessRights && say(`accessRights_${accessRights}`), chroot];
   const names = folders.map((/** @type {Item} */ { name }) => `+ ${name}`);
   const text = [...rights, ...names, scopes && say("administrator")].filter(Boolean).join(", ");
   return element("div", {}, visibleName(`${group}: ${text}`));
@@ -110,10 +150,11 @@ export const PROVIDERS = {
   name: "providers",
   say,
   hasDependents: true,
+  uses: ["roles"],
   nameOf: ({ name }) => name,
-  noteOf: ({ issuer }) => issuer,
-  stateOf: ({ redirectUri }) =>
-    redirectUri ? undefined : { tone: "warn", text: say("incomplete"), reason: say("needsExternalUrl") },
+  noteOf: ({ issuer, urls }) => issuer ?? urls.join(", "),
+  stateOf: ({ kind, redirectUri }) =>
+    redirectUri || kind === "ldap" ? undefined : { tone: "warn", text: say("incomplete"), reason: say("needsExternalUrl") },
   columns: () => [
     {
       label: say("groups"),
@@ -121,30 +162,36 @@ export const PROVIDERS = {
       show: ({ rules }) => visibleName(rules.map((/** @type {Item} */ { group }) => group).join(", ")),
     },
   ],
-  settings: ({ site }, provider) => [
-    { name: "name", isRequired: true, isFormOnly: true },
-    { name: "issuer", isRequired: true },
-    { name: "clientId", isRequired: true, isNarrow: true },
-    { name: "clientSecret", type: "password", isSecret: true, isNarrow: true, hint: provider && say("secretAgain") },
-    site.isOperator && { name: "consoleUrl", isRequired: true, initial: location.origin },
-    {
-      name: "rules",
-      control: rowsControl((rule) => ruleSettings(site, rule), say, RULES_MAX_COUNT, withRootRights),
-      initial: [undefined],
-      show: (rules) => rules.map(ruleText),
-    },
-    { name: "nameClaim", placeholder: "preferred_username", fold: "more", isNarrow: true },
-    { name: "groupsClaim", placeholder: "groups", fold: "more", isNarrow: true },
-    { name: "scope", placeholder: "openid profile", fold: "more" },
-    !site.isOperator && { name: "recheckDays", type: "number", min: 0, placeholder: "30", fold: "more" },
-  ],
+  settings: (at, provider) => {
+    const { site } = at;
+    const isDirectory = (/** @type {Item} */ values) => (provider ?? values).kind === "ldap";
+    const oidc = { isShown: (/** @type {Item} */ values) => !isDirectory(values) };
+    const secretHint = provider && say("secretAgain");
+    const directory = site.isOperator ? undefined : directorySettings(at, provider, isDirectory);
+    return [
+      !provider && !site.isOperator && { name: "kind", choices: ["oidc", "ldap"] },
+      { name: "name", isRequired: true, isFormOnly: true },
+      { ...oidc, name: "issuer", isRequired: true },
+      { ...oidc, name: "clientId", isRequired: true, isNarrow: true },
+      { ...oidc, name: "clientSecret", type: "password", isSecret: true, isNarrow: true, hint: secretHint },
+      ...(directory?.connection ?? []),
+      site.isOperator && { name: "consoleUrl", isRequired: true, initial: location.origin },
+      { name: "rules", control: rulesControl(at), initial: [undefined], show: (rules) => rules.map(ruleText) },
+      directory?.test,
+      { ...oidc, name: "nameClaim", placeholder: "preferred_username", fold: "more", isNarrow: true },
+      { ...oidc, name: "groupsClaim", placeholder: "groups", fold: "more", isNarrow: true },
+      { ...oidc, name: "scope", placeholder: "openid profile", fold: "more" },
+      !site.isOperator && { name: "recheckDays", type: "number", min: 0, placeholder: "30", fold: "more" },
+    ];
+  },
   prepare: (body, { rules }, provider) => {
     if (rules.length === 0) throw new FieldError("rules", say("noRules"));
-    return provider ? body : { ...body, kind: "oidc" };
+    return provider ? body : { kind: "oidc", ...body };
   },
   facts: (provider) => ["redirectUri", "loginUrl"].map((name) => provider[name] && [say(name), code(provider[name])]),
   actions: (provider, at) => {
-    const run = () => showTest(at.nameOf(provider), call("POST", `${at.routeOf(provider.id)}/test`), at.explain);
+    const test = () => showTest(at.nameOf(provider), call("POST", `${at.routeOf(provider.id)}/test`), at.explain);
+    const run = provider.kind === "ldap" ? () => testDirectory(provider, at) : test;
     return [{ icon: "check", label: say("test"), isMain: true, run }];
   },
   sections: () => [],

@@ -9,10 +9,11 @@ import { common } from "./resource_words.js";
 /** @typedef {import("./resource_words.js").Words} Words */
 
 /**
+ * Returns the value that a form shows for an item, or for a new one.
  * @param {Setting} setting
  * @param {Item} [item]
  */
-function valueOf({ name, initial, toForm }, item) {
+export function valueOf({ name, initial, toForm }, item) {
   if (!item) return initial;
   return toForm ? toForm(item) : name.split(".").reduce((object, part) => object?.[part], item);
 }

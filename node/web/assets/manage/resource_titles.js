@@ -11,6 +11,7 @@ addIcons({
   calendar: "M4.5 6h15v13.5h-15zM4.5 10.5h15M8.5 3.5v4M15.5 3.5v4",
   lock: "M5.5 11h13v9h-13zM8.5 11V7.5a3.5 3.5 0 0 1 7 0V11M12 14.5v2",
   shield: "M12 3.5 19 6v6c0 4-3 7-7 8.5C8 19 5 16 5 12V6zM9 12l2 2 4-4",
+  badge: "M4 5h16v14H4zM9 9a1.75 1.75 0 1 0 .01 0M6.5 16a2.5 2.5 0 0 1 5 0M14 10h3.5M14 14h3.5",
   flag: "M6 21V4M6 5h12l-2.5 4 2.5 4H6",
 });
 
@@ -19,8 +20,9 @@ const RESOURCES = {
   overview: ["Overview", "Übersicht", "dashboard"],
   history: ["History", "Verlauf", "history"],
   accounts: ["Accounts", "Konten", "people"],
+  roles: ["Roles", "Rollen", "badge"],
   users: ["API keys", "API-Schlüssel", "key"],
-  providers: ["Single sign-on", "Single Sign-on", "shield"],
+  providers: ["SSO and LDAP", "SSO und LDAP", "shield"],
   brands: ["Brand", "Marke", "flag"],
   flows: ["Flows", "Abläufe", "flow"],
   expectations: ["Expectations", "Erwartungen", "alarm"],

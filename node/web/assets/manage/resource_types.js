@@ -60,7 +60,7 @@
  *   `disableText`, disabling asks first. The lines of `addText` stand above the form of a new item.
  * @property {Variant} [variant]
  * @property {string[]} [uses] Names of the resources that its settings refer to.
- * @property {string[]} [proposesFrom] Names of further resources, which only the form of a new item needs.
+ * @property {boolean} [hasStableRelated] Those rarely change, so the form of a new item opens without a request.
  * @property {(item: Item, at: Collection) => string} nameOf
  * @property {(item: Item, at: Collection) => any} [noteOf] Returns the line below the name.
  * @property {(item: Item) => State | undefined} [stateOf] Returns the state of an enabled item, if not "active".
@@ -68,9 +68,12 @@
  * @property {boolean} [staysInList] The details of a new item do not open, although it has `sections`.
  * @property {boolean} [hasNoState] Its items are never disabled, and never fail.
  * @property {(item: Item) => boolean} [isFixed] Returns true if the user cannot change an item.
+ * @property {(item: Item) => boolean} [isPermanent] Returns true if the user cannot delete an item.
+ * @property {(at: Collection) => Action} [importer] Returns a further way to create items.
  * @property {(at: Collection) => Column[]} columns Those after the name and the state.
  * @property {(at: Collection, item?: Item) => (Setting | false | undefined)[]} settings Without `item` for a new one.
- * @property {(body: Values, values: Values, item: Item | undefined, site: Site) => Values} [prepare] Completes a body.
+ * @property {(body: Values, values: Values, item: Item | undefined, site: Site, at: Collection) => Values} [prepare]
+ *   Completes a body.
  * @property {(body: Values, item: Item | undefined, at: Collection, memo: Item) => Promise<any>} [submit] Replaces the
  *   request of its form. `memo` lasts while the form is open.
  * @property {(memo: Item) => Promise<void>} [cleanUp] Runs when its form has closed, whether saved or cancelled.
@@ -100,6 +103,7 @@
  * @typedef {object} Site
  * @property {string} route Route of the list, such as `/admin/targets`.
  * @property {string} [itemsRoute] Route to which requests for one item append `/ID`, if that is not `route`.
+ * @property {string} [importRoute] Route that creates accounts from a spreadsheet.
  * @property {string} [href] Address of the list, to which details append `/ID`. Without it, names are no links.
  * @property {string} [backHref] Address to which the details return, if that is not `href`.
  * @property {boolean} [isOperator] The routes are those of `/admin`.

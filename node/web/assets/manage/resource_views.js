@@ -87,7 +87,14 @@ function listOf(at, buttonClass, query) {
   /** @param {Item} [proposed] */
   const addVariant = (proposed) => add(proposed, new Collection({ ...resource, ...variant }, site));
   const variantAdder = adder && variant && button("plus", variant.say("open"), () => at.run(addVariant));
-  return { table, tools: [filter, variantAdder, adder], selection, add, addVariant };
+  if (adder && resource.hasStableRelated) {
+    adder.disabled = true;
+    // The list reports a failure, and the form tries again.
+    Promise.allSettled([at.readRelated()]).then(() => (adder.disabled = false));
+  }
+  const action = adder && resource.importer?.(at);
+  const importer = action && button(action.icon, action.label, () => at.run(action.run));
+  return { table, tools: [filter, variantAdder, importer, adder], selection, add, addVariant };
 }
 
 /**

@@ -116,7 +116,7 @@ export const common = register("resource", {
     "Geben Sie bis zu 64 Adressen oder Netze ein, etwa 192.0.2.7 oder 10.0.0.0/8.",
   ],
   theAssociation: ["The organisation", "Die Organisation"],
-  foldersFold: ["Folders and single rights", "Ordner und einzelne Rechte"],
+  foldersFold: ["Folders and custom rights", "Ordner und eigene Rechte"],
   accessRights: ["Rights", "Rechte"],
   accessRights_RW: ["Read and write", "Lesen und schreiben"],
   accessRights_RO: ["Read only", "Nur lesen"],

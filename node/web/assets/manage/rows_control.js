@@ -16,7 +16,7 @@ const words = wordsOf("rows", {
  * @param {(row?: Item) => import("./resource_types.js").Setting[]} settingsOf Without `row` for a new one.
  * @param {import("./resource_words.js").Words} say Has `row`, which gets a `count`, and `addRow`.
  * @param {number} maxCount
- * @param {(body: Item, values: Item) => Item} [prepare] Completes a row.
+ * @param {(body: Item, values: Item, row?: Item) => Item} [prepare] Completes a row.
  * @returns {import("/web/form_controls.js").Control}
  */
 export function rowsControl(settingsOf, say, maxCount, prepare = (body) => body) {
@@ -30,7 +30,7 @@ export function rowsControl(settingsOf, say, maxCount, prepare = (body) => body)
       const settings = settingsOf(row);
       const described = settings.map((setting) => fieldOf(setting, say, row));
       const fields = new FormFields(described, `${shared.id}-${(madeCount += 1)}`);
-      rows.push({ fields, read: () => prepare(bodyOf(settings, fields.values(), {}), fields.values()) });
+      rows.push({ fields, read: () => prepare(bodyOf(settings, fields.values(), {}), fields.values(), row) });
     };
     /** @type {(change: () => unknown, focused: number) => void} */
     const edit = (change, focused) => {

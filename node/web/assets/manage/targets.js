@@ -3,9 +3,10 @@
 import { call } from "/web/api.js";
 import { fingerprintOf } from "/web/fingerprints.js";
 import { FieldError } from "/web/form_dialog.js";
+import { visibleName } from "/web/format.js";
 import { twoLines } from "/web/table.js";
 import { wordsOf } from "./resource_words.js";
-import { showTest } from "./view_parts.js";
+import { confirm, showTest } from "./view_parts.js";
 
 /** @typedef {import("./resource_types.js").Collection} Collection */
 /** @typedef {import("./resource_types.js").Item} Item */
@@ -64,7 +65,7 @@ const say = wordsOf("targets", {
   certificateHint: ["PEM, or its SHA-256 fingerprint.", "PEM, oder sein SHA-256-Fingerabdruck."],
   maxConnections: ["Connections at once", "Gleichzeitige Verbindungen"],
   endpoint: ["URL of the store", "URL des Speichers"],
-  endpointPlaceholder: ["That of the public cloud", "Die der öffentlichen Cloud"],
+  endpointPlaceholder: ["Leave empty for AWS, Azure or Google", "Für AWS, Azure oder Google leer lassen"],
   bucket: ["Bucket", "Bucket"],
   region: ["Region", "Region"],
   accessKeyId: ["Access key ID", "Access-Key-ID"],
@@ -111,6 +112,12 @@ const say = wordsOf("targets", {
     "A new address deletes the stored credentials. Unless you enter them again, the node uses its own.",
     "Eine neue Adresse löscht die gespeicherten Zugangsdaten. Ohne erneute Eingabe nutzt der Knoten seine eigenen.",
   ],
+  forbiddenTitle: ["The server may not connect to {host}", "Der Server darf {host} nicht erreichen"],
+  forbiddenText: [
+    "This is a private address. The target works once its network is in the server's setting target_networks.",
+    "Das ist eine private Adresse. Das Ziel funktioniert, sobald ihr Netz in der Einstellung target_networks steht.",
+  ],
+  saveAnyway: ["Save anyway", "Trotzdem speichern"],
   needsHostKey: ["Needs a test", "Test fehlt"],
   needsHostKeyText: ["Test it, to confirm the host key.", "Testen Sie es, um den Host-Schlüssel zu bestätigen."],
   trustText: [
@@ -206,6 +213,21 @@ async function test(target, at, write) {
   return { ok: !error, stages: [{ name: say("reason"), detail: error }, tested, key] };
 }
 
+/**
+ * Saves a target. Asks first if the node may not connect to its new address.
+ * @type {NonNullable<import("./resource_types.js").Resource["submit"]>}
+ */
+async function submit(body, target, at) {
+  const host = body.host ?? (URL.canParse(body.endpoint) && new URL(body.endpoint).hostname);
+  // The operator's targets may use any network. A failed check must not prevent saving.
+  const check = host && !at.site.isOperator && (await call("POST", "/targets/host/check", { host }).catch(() => null));
+  if (check?.isAllowed === false) {
+    const title = say("forbiddenTitle", { host: visibleName(host) });
+    if (!(await confirm(title, say("forbiddenText"), say("saveAnyway")))) throw new FieldError("", say("notSaved"));
+  }
+  return target ? at.requests.change(target.id, body) : at.requests.create(body);
+}
+
 /** An association sees little more than the names of the operator's targets. */
 const isOffered = (/** @type {Item} */ target) => !("prefix" in target);
 
@@ -229,6 +251,7 @@ export const TARGETS = {
     { label: say("address"), kind: "wide", show: (target) => twoLines(addressOf(target), say(`kind_${target.kind}`)) },
   ],
   settings,
+  submit,
   prepare: ({ removeKey, ...body }, _, target) => {
     if (removeKey) return { ...body, privateKey: null, passphrase: null };
     // Azure takes only one of the two, and the server would keep the other.

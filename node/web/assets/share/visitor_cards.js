@@ -17,7 +17,7 @@ document.getElementById("app")?.append(sender, place, switcher);
 /** @param {Brand | undefined} brand */
 export function showSender(brand) {
   const { name, logo } = brand ?? {};
-  const picture = logo ? [element("img", { src: logo, alt: "" })] : [];
+  const picture = logo ? [element("img", { class: "logo", src: logo, alt: "" })] : [];
   sender.replaceChildren(...picture, element("span", {}, visibleName(name ?? "")));
   sender.hidden = !name && !logo;
 }

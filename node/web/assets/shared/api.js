@@ -4,8 +4,8 @@
 export class ApiError extends Error {
   constructor(status, problem = {}, retryAfterS = 0) {
     super(problem.detail ?? `status ${status}`);
-    const { type, code, field, limit, scope, requestId } = problem;
-    Object.assign(this, { status, type, code, field, limit, scope, requestId, retryAfterS });
+    const { type, code, field, limit, scope, requestId, errors } = problem;
+    Object.assign(this, { status, type, code, field, limit, scope, requestId, errors, retryAfterS });
   }
 
   /**

@@ -78,7 +78,8 @@ function numberControl({ value, isRequired, placeholder, min = 1, max, step = 1 
   placeholder ??= isRequired ? undefined : t("noLimit");
   const attributes = { type: "number", value, placeholder, min, max, step, required: isRequired };
   const input = element("input", { ...shared, ...attributes });
-  return { node: input, read: () => (input.value === "" ? null : input.valueAsNumber) };
+  const write = (/** @type {number | undefined} */ number) => (input.value = number ?? "");
+  return { node: input, read: () => (input.value === "" ? null : input.valueAsNumber), write };
 }
 
 /**
@@ -87,14 +88,17 @@ function numberControl({ value, isRequired, placeholder, min = 1, max, step = 1 
  */
 function sizeControl(field, shared) {
   const { label, value, unit = "GB", suffix = "" } = field;
-  const [name, factor] = value ? (SIZE_UNITS.filter(([, one]) => value >= one).at(-1) ?? SIZE_UNITS[0]) : [unit, 1];
-  const number = numberControl({ ...field, value: value && value / factor, min: 0.001, step: "any" }, shared);
-  const options = SIZE_UNITS.map(([text, one]) =>
-    element("option", { value: one, selected: text === name }, text, suffix),
-  );
+  const number = numberControl({ ...field, min: 0.001, step: "any" }, shared);
+  const options = SIZE_UNITS.map(([text, one]) => element("option", { value: one }, text, suffix));
   const select = element("select", { "aria-label": t("unit", { name: label }) }, options);
   const read = () => number.read() && Math.round(number.read() * select.value);
-  return { node: element("div", { class: "with-unit" }, number.node, select), read };
+  const write = (/** @type {number | undefined} */ bytes) => {
+    const fitting = SIZE_UNITS.filter(([name, one]) => (bytes ? bytes >= one : name === unit));
+    select.value = (fitting.at(-1) ?? SIZE_UNITS[0])[1];
+    number.write?.(bytes && bytes / select.value);
+  };
+  write(value);
+  return { node: element("div", { class: "with-unit" }, number.node, select), read, write };
 }
 
 /**
@@ -136,7 +140,9 @@ function flagsControl({ label, value, options = [], isRequired }, shared) {
   const list = element("div", { class: all.some(([, , hint]) => hint) ? "flags explained" : "flags" }, labels);
   const node = element("fieldset", shared, element("legend", {}, label), list);
   const read = () => all.filter((_, index) => inputs[index].checked).map(([one]) => one);
-  return { node, read, faultOf: () => (isRequired && read().length === 0 ? t("chooseSome") : "") };
+  const write = (/** @type {any[] | undefined} */ chosen) =>
+    all.forEach(([one], index) => (inputs[index].checked = Boolean(chosen?.includes(one))));
+  return { node, read, write, faultOf: () => (isRequired && read().length === 0 ? t("chooseSome") : "") };
 }
 
 /**
@@ -170,7 +176,9 @@ export const CONTROLS = {
   list: (field, shared) => {
     const { node, read } = CONTROLS.lines({ ...field, value: field.value?.join("\n") }, shared);
     const linesOf = (/** @type {string} */ text) => text.split("\n").map((line) => line.trim());
-    return { node, read: () => linesOf(read()).filter(Boolean) };
+    const write = (/** @type {string[] | undefined} */ lines) =>
+      (/** @type {HTMLTextAreaElement} */ (node).value = lines?.join("\n") ?? "");
+    return { node, read: () => linesOf(read()).filter(Boolean), write };
   },
   choice: ({ value, options = [], isRequired }, shared) => {
     const nodes = options.map(([one, label]) =>

@@ -37,6 +37,7 @@ export function showForm(title, { text, points, fields, action, isDangerous, isW
         if (failure instanceof FieldError && built.refuse(failure)) return;
         error.replaceChildren(failure instanceof FieldError ? failure.message : explain(failure));
         submit.focus();
+        error.scrollIntoView({ block: "nearest" });
       }
     };
     built.root.querySelector(".fields > :not([hidden]) :is(input, select, textarea)")?.setAttribute("autofocus", "");

@@ -77,7 +77,7 @@ class FormField {
     if (!follow || this.#isEdited) return;
     const { node, write } = this.control;
     if (write) write(follow(values));
-    else /** @type {HTMLInputElement} */ (node).value = follow(values);
+    else /** @type {HTMLInputElement} */ (node).value = follow(values) ?? "";
   }
 
   /**

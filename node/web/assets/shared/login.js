@@ -2,6 +2,7 @@
 
 import { button, element, iconButton, setIconButton } from "./dom.js";
 import { reasonOf } from "./errors.js";
+import { visibleName } from "./format.js";
 import { brandMark } from "./icons.js";
 import { addTexts, changeLanguage, t } from "./texts.js";
 
@@ -82,6 +83,28 @@ export async function readProviders(route, query = "") {
     return [];
   }
 }
+
+/**
+ * Company that all steps of a login show.
+ * @type {{name?: string | null, logo?: string | null}}
+ */
+let brand = {};
+
+/**
+ * Reads the brand of the association whose providers the page offers. A failure leaves that of filegrid.
+ * @param {string} query
+ */
+export async function readBrand(query) {
+  const response = await fetch(`/apiaccess/brand${query}`).catch(() => null);
+  if (response?.ok) brand = await response.json().catch(() => ({}));
+}
+
+/** @param {typeof brand} known Brand of the user who is logged in. */
+export function useBrand(known) {
+  brand = known;
+}
+
+export const brandName = () => visibleName(brand.name || "filegrid");
 
 /** Notes the address to which `takeSignOnResult` returns. */
 export function rememberAddress() {
@@ -185,8 +208,9 @@ function providersOf(providers) {
  * @param {unknown[]} parts
  */
 export function showStep(page, title, ...parts) {
+  const logo = brand.logo ? element("img", { class: "logo", src: brand.logo, alt: "" }) : brandMark();
   page.replaceChildren(
-    element("div", { class: "login-card" }, brandMark(), element("h1", {}, title), ...parts),
+    element("div", { class: "login-card" }, logo, element("h1", {}, title), ...parts),
     element("footer", {}, button("language", t("otherLanguage"), changeLanguage, { class: "link" })),
   );
   const empty = [...page.querySelectorAll("input")].find((input) => !input.value);

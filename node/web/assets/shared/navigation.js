@@ -17,8 +17,17 @@ export function canManage() {
 
 /** Returns the link at the top, with the name and logo of the association if it has them. */
 function brandLink(href, brand) {
-  const logo = brand?.logo ? element("img", { src: brand.logo, alt: "" }) : brandMark();
+  const logo = brand?.logo ? element("img", { class: "logo", src: brand.logo, alt: "" }) : brandMark();
   return element("a", { class: "brand", href }, logo, element("span", {}, visibleName(brand?.name || "filegrid")));
+}
+
+/** Moves the focus to the list of files, or else to the start of the view. */
+function focusContent() {
+  const main = /** @type {HTMLElement} */ (document.querySelector("main"));
+  /** @type {HTMLElement} */
+  const content = main.querySelector(".grid:not([hidden]) .row[tabindex='0']") ?? main.querySelector("h1") ?? main;
+  if (!content.hasAttribute("tabindex")) content.tabIndex = -1;
+  content.focus();
 }
 
 export class Navigation {
@@ -44,6 +53,7 @@ export class Navigation {
     this.root = element(
       "nav",
       { class: "side", id: "side", popover: "auto", "aria-label": t("navigation") },
+      button(null, t("skipNavigation"), focusContent, { class: "button skip" }),
       brandLink(places[0]?.href, brand),
       element("div", { class: "places" }, entries),
       note,

@@ -5,7 +5,7 @@
 const TEXTS = {
   // Login
   logIn: ["Log in", "Anmelden"],
-  loginTitle: ["Log in to filegrid", "Bei filegrid anmelden"],
+  loginTitle: ["Log in to {name}", "Bei {name} anmelden"],
   loginText: ["Use the same name and password as for FTP and SFTP.", "Mit Name und Passwort wie für FTP und SFTP."],
   accountName: ["Account", "Konto"],
   password: ["Password", "Passwort"],
@@ -42,6 +42,9 @@ const TEXTS = {
   apiDocs: ["API documentation", "API-Dokumentation"],
   logOut: ["Log out", "Abmelden"],
   space: ["Used space", "Belegter Speicher"],
+  spaceUsedAlone: ["{used} used", "{used} belegt"],
+  skipNavigation: ["Skip the navigation", "Navigation überspringen"],
+  inBucket: ["In a bucket", "Im Bucket"],
   spaceUsed: ["{used} used, {free} free", "{used} belegt, {free} frei"],
   messages: ["Messages and uploads", "Meldungen und Uploads"],
   otherLanguage: ["Deutsch", "English"],

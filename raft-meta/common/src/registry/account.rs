@@ -1,7 +1,10 @@
 //! Accounts for FTP, FTPS, SFTP and SCP.
 
+use std::str::FromStr;
+
 use filegrid_tree::AssociationId;
-use serde::{Deserialize, Serialize};
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer, Serialize};
 
 use super::limits::is_default;
 use super::{
@@ -10,9 +13,10 @@ use super::{
 };
 
 /// Permission of an account on the files that it sees.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 pub enum Access {
     /// Downloads and lists.
+    #[default]
     #[serde(rename = "RO")]
     ReadOnly,
     /// Also uploads, moves and deletes.
@@ -21,6 +25,31 @@ pub enum Access {
     /// Only uploads new files, and sees those of its session.
     #[serde(rename = "WO")]
     WriteOnly,
+}
+
+impl FromStr for Access {
+    type Err = &'static str;
+
+    /// Accepts the names in any case.
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let names = [
+            ("RO", Self::ReadOnly),
+            ("RW", Self::ReadWrite),
+            ("WO", Self::WriteOnly),
+        ];
+        let found = names
+            .into_iter()
+            .find(|(name, _)| name.eq_ignore_ascii_case(text));
+        found
+            .map(|(_, access)| access)
+            .ok_or("expected one of `RO`, `RW`, `WO`")
+    }
+}
+
+impl<'de> Deserialize<'de> for Access {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        String::deserialize(from)?.parse().map_err(D::Error::custom)
+    }
 }
 
 impl Access {

@@ -1,6 +1,7 @@
 //! In-memory state of one association in the registry.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 use std::sync::Arc;
 
 use filegrid_tree::TreePath;
@@ -14,10 +15,10 @@ pub struct AssociationState {
     pub(super) association: Arc<Association>,
     pub(super) users: BTreeMap<String, Arc<ApiUser>>,
     pub(super) accounts: BTreeMap<u64, Arc<Account>>,
-    /// Account IDs by `Username`.
-    names: BTreeMap<String, u64>,
-    /// Restricted paths with account IDs. Each change of the registry clones the set, but no path.
-    restricted: BTreeSet<(Arc<TreePath>, u64)>,
+    /// Account IDs by `Username`. Versions of the state share both indexes until an entry changes.
+    names: Arc<BTreeMap<String, u64>>,
+    /// Restricted paths with account IDs.
+    restricted: Arc<BTreeSet<(Arc<TreePath>, u64)>>,
     pub(super) webhooks: BTreeMap<Uuid, Arc<Webhook>>,
     pub(super) resources: BTreeMap<Uuid, Arc<Resource>>,
 }
@@ -28,8 +29,8 @@ impl AssociationState {
             association,
             users: BTreeMap::new(),
             accounts: BTreeMap::new(),
-            names: BTreeMap::new(),
-            restricted: BTreeSet::new(),
+            names: Arc::default(),
+            restricted: Arc::default(),
             webhooks: BTreeMap::new(),
             resources: BTreeMap::new(),
         }
@@ -49,6 +50,12 @@ impl AssociationState {
     /// Returns its FTP accounts, sorted by ID.
     pub fn accounts(&self) -> impl ExactSizeIterator<Item = &Arc<Account>> {
         self.accounts.values()
+    }
+
+    /// Returns those with a higher ID than this one.
+    pub fn accounts_after(&self, id: u64) -> impl Iterator<Item = &Arc<Account>> {
+        let later = self.accounts.range((Bound::Excluded(id), Bound::Unbounded));
+        later.map(|(_, account)| account)
     }
 
     /// Returns the FTP account with a `Username`.
@@ -92,18 +99,31 @@ impl AssociationState {
     }
 
     pub(super) fn put_account(&mut self, row: Account) {
-        self.remove_account(row.id);
-        self.names.insert(row.username.clone(), row.id);
-        self.restricted.extend(restrictions_of(&row));
-        self.accounts.insert(row.id, Arc::new(row));
+        let row = Arc::new(row);
+        let old = self.accounts.insert(row.id, Arc::clone(&row));
+        self.update_indexes(old.as_deref(), Some(&row));
     }
 
     pub(super) fn remove_account(&mut self, id: u64) {
-        if let Some(old) = self.accounts.remove(&id) {
-            self.names.remove(&old.username);
-            for restriction in restrictions_of(&old) {
-                self.restricted.remove(&restriction);
+        let old = self.accounts.remove(&id);
+        self.update_indexes(old.as_deref(), None);
+    }
+
+    fn update_indexes(&mut self, old: Option<&Account>, new: Option<&Account>) {
+        if old.map(|old| &old.username) != new.map(|new| &new.username) {
+            let names = Arc::make_mut(&mut self.names);
+            if let Some(old) = old {
+                names.remove(&old.username);
             }
+            names.extend(new.map(|new| (new.username.clone(), new.id)));
+        }
+        let [lost, gained] = [old, new].map(|account| account.map(restrictions_of).unwrap_or_default());
+        if lost != gained {
+            let restricted = Arc::make_mut(&mut self.restricted);
+            for restriction in &lost {
+                restricted.remove(restriction);
+            }
+            restricted.extend(gained);
         }
     }
 }

@@ -425,7 +425,7 @@ pub struct UserChange {
 }
 
 /// A new FTP account. It needs a password or a key.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewAccount {
     /// Unique in the association, without `@`.
     pub username: String,
@@ -474,6 +474,9 @@ pub struct NewAccount {
     /// See [`Account::logins`](super::Account::logins).
     #[serde(default, skip_serializing_if = "is_default")]
     pub logins: AccountLogins,
+    /// Revision of the role in `logins` from which the values were computed. Another one is a conflict.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub role_revision: u64,
 }
 
 /// A change of an optional value.

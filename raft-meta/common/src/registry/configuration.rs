@@ -83,6 +83,23 @@ pub struct ConfigurationChange {
     pub result: Option<Configuration>,
 }
 
+impl RegistryCommand {
+    /// Returns a command that has the effect of all these changes of an association's objects, or of none.
+    ///
+    /// It removes a configuration without a name, which cannot exist. So every cluster version accepts it.
+    #[must_use]
+    pub fn batch(author: Author, association: AssociationId, commands: Vec<Self>) -> Self {
+        Self::Configure(Box::new(ConfigurationChange {
+            author,
+            association,
+            name: String::new(),
+            expected_revision: None,
+            commands,
+            result: None,
+        }))
+    }
+}
+
 impl Registry {
     /// Returns the configurations of an association, sorted by name.
     pub fn configurations_of(&self, association: AssociationId) -> impl Iterator<Item = &Arc<Configuration>> {

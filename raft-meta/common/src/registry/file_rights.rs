@@ -277,6 +277,17 @@ impl FileRights {
 }
 
 impl Folder {
+    /// Returns the folders of both lists. One of `own` replaces the one of `base` with its name.
+    #[must_use]
+    pub fn merge(base: &[Self], own: &[Self]) -> Vec<Self> {
+        let is_named =
+            |folder: &Self, other: &Self| folder.name.trim_matches('/') == other.name.trim_matches('/');
+        let replaced = |folder| own.iter().find(|other| is_named(folder, other)).unwrap_or(folder);
+        let is_new = |folder: &&Self| !base.iter().any(|other| is_named(folder, other));
+        let all = base.iter().map(replaced).chain(own.iter().filter(is_new));
+        all.cloned().collect()
+    }
+
     /// Returns name, path and rights.
     fn parse(&self) -> Result<(TreePath, Option<TreePath>, Rights), String> {
         let parse = |text: &str| {

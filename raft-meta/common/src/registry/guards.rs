@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::limits::is_default;
-use super::{Account, Limits, Restrictions, parse_network};
+use super::{Account, AccountValues, Limits, Restrictions, parse_network};
 
 /// Limits, restrictions and second factor, which nobody may loosen for themselves.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,6 +26,16 @@ impl From<&Account> for Guards {
             limits: account.limits.clone(),
             restrictions: account.restrictions.clone(),
             require_totp: account.logins.require_totp,
+        }
+    }
+}
+
+impl From<&AccountValues> for Guards {
+    fn from(values: &AccountValues) -> Self {
+        Self {
+            limits: values.limits.clone(),
+            restrictions: values.restrictions.clone(),
+            require_totp: values.require_totp,
         }
     }
 }

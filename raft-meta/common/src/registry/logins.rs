@@ -5,7 +5,12 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::limits::is_default;
-use super::{Row, Scopes};
+use super::{Membership, MembershipChange, Row, Scopes};
+
+/// [`ProviderIdentity::issuer`] of the people in an LDAP directory.
+///
+/// The issuers of OpenID Connect are URLs.
+pub const DIRECTORY_ISSUER: &str = "ldap";
 
 /// Part of an account that version 0.2.0 does not know.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,13 +43,23 @@ pub struct AccountLogins {
     /// Link that sets the password. It stays here after it has expired.
     #[serde(skip_serializing_if = "is_default")]
     pub invitation: Option<Box<Invitation>>,
+    /// Role that the account follows.
+    #[serde(skip_serializing_if = "is_default")]
+    pub membership: Option<Box<Membership>>,
 }
 
 impl AccountLogins {
-    /// Returns true if the account needs a second factor, and has none. A provider checks its own factors.
+    /// Returns true if the account needs a second factor, and has none.
     #[must_use]
     pub fn must_enrol(&self) -> bool {
-        self.require_totp && self.totp.is_none() && self.identity.is_none()
+        self.require_totp && self.totp.is_none() && !self.has_single_sign_on()
+    }
+
+    /// Returns true if the person logs in by OpenID Connect, whose provider checks second factors.
+    #[must_use]
+    pub fn has_single_sign_on(&self) -> bool {
+        let person = self.identity.as_ref();
+        person.is_some_and(|person| person.issuer != DIRECTORY_ISSUER)
     }
 
     /// Returns the link that sets the password, unless it has expired at a time in Unix milliseconds.
@@ -168,14 +183,14 @@ impl Row {
     }
 }
 
-/// Person at a provider of single sign-on.
+/// Person at a provider of single sign-on, or in a directory.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProviderIdentity {
     /// Provider of the last login.
     pub provider: Uuid,
-    /// `iss` of its tokens.
+    /// `iss` of its tokens, or [`DIRECTORY_ISSUER`].
     pub issuer: String,
-    /// `sub` of its tokens, which unlike a name is never given to another person.
+    /// `sub` of its tokens or UUID of its entry, which unlike a name is never given to another person.
     ///
     /// Empty while the account waits for the first login of a person with its name or address.
     pub subject: String,
@@ -213,6 +228,8 @@ pub enum LoginChange {
     Confirm(Uuid, Option<i64>),
     /// Sets [`AccountLogins::identity`].
     Identity(Option<Box<ProviderIdentity>>),
+    /// Sets [`AccountLogins::membership`].
+    Membership(Box<MembershipChange>),
     /// Sets [`AccountLogins::email`].
     Email(Option<String>),
     /// Sets [`AccountLogins::must_change_password`].

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use filegrid_tree::AssociationId;
 
-use super::{Account, Association, AssociationMove, Home, MovePhase, Registry};
+use super::{Account, Association, AssociationMove, Home, MovePhase, Registry, Resource, ResourceKind};
 
 /// The account that a login name refers to.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,6 +39,22 @@ impl Registry {
     pub fn lookup(&self, login: &str) -> Option<FoundAccount> {
         let (association, username) = self.parse_login(login);
         self.account_named(association?, username)
+    }
+
+    /// Returns the account with an ID, even if it is disabled.
+    #[must_use]
+    pub fn lookup_id(&self, association: AssociationId, id: u64) -> Option<FoundAccount> {
+        Some(FoundAccount {
+            association: Arc::clone(self.association_state(association)?.association()),
+            account: Arc::clone(self.account(association, id)?),
+        })
+    }
+
+    /// Returns the LDAP directory of an association, even if it is disabled.
+    #[must_use]
+    pub fn directory_of(&self, association: AssociationId) -> Option<&Arc<Resource>> {
+        let mut providers = self.resources_of(association, ResourceKind::Provider);
+        providers.find(|provider| provider.is_directory())
     }
 
     /// Splits a login name into association and `Username`. Neither has to exist.

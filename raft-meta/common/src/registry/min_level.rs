@@ -7,7 +7,7 @@
 use serde_json::Value;
 
 use super::limits::is_default;
-use super::resource::has_bucket_mode;
+use super::resource::{has_bucket_mode, has_directory_kind};
 use super::{
     ASSOCIATION_OWNER, Access, AccountChange, AccountLogins, AssociationChange, Author, ConfigurationChange,
     ConsoleRole, Edit, FileRights, GroupChange, Invitation, Issuer, IssuerId, Limits, LimitsChange,
@@ -207,6 +207,7 @@ fn of_account(account: &NewAccount) -> Level {
         limits => of_limits(limits),
         restrictions => of_restrictions(restrictions),
         logins => of_logins(logins),
+        role_revision => if_set(role_revision, Level::V0_6),
     })
 }
 
@@ -286,6 +287,7 @@ fn of_logins(logins: &AccountLogins) -> Level {
         email => if_set(email, Level::V0_4),
         must_change_password => if_set(must_change_password, Level::V0_4),
         invitation => invitation.as_deref().map_or(ANY, of_invitation),
+        membership => if_set(membership, Level::V0_6),
     })
 }
 
@@ -311,6 +313,7 @@ fn of_login_change(change: &LoginChange) -> Level {
         LoginChange::Identity(_) | LoginChange::Email(_) | LoginChange::MustChangePassword(_) => Level::V0_4,
         LoginChange::Invite { invitation, email: _ } => of_invitation(invitation),
         LoginChange::UseInvitation(_) | LoginChange::WithdrawInvitation => Level::V0_5,
+        LoginChange::Membership(_) => Level::V0_6,
     }
 }
 
@@ -348,6 +351,7 @@ fn of_resource(resource: &Resource) -> Level {
             ResourceKind::Target | ResourceKind::Mirror | ResourceKind::Retention | ResourceKind::Share => ANY,
             ResourceKind::Expectation | ResourceKind::Flow | ResourceKind::Key | ResourceKind::Provider
             | ResourceKind::Brand => Level::V0_3,
+            ResourceKind::Role => Level::V0_6,
         },
     })
 }
@@ -367,6 +371,7 @@ fn of_settings(settings: &str) -> Level {
         .max(if_set(&SETTINGS_OF_V0_5.iter().any(has_key), Level::V0_5))
         .max(if_set(&SETTINGS_OF_V0_6.iter().any(has_key), Level::V0_6))
         .max(if_set(&has_bucket_mode(settings), Level::V0_5))
+        .max(if_set(&has_directory_kind(settings), Level::V0_6))
         .max(of_steps_and_keys(settings))
 }
 
@@ -382,10 +387,6 @@ fn of_steps_and_keys(settings: &str) -> Level {
         Some("unzip") => step.get("keys").is_some(),
         _ => false,
     };
-    let is_new_rule = |rule: &Value| {
-        let mut keys = rule.as_object().into_iter().flat_map(|rule| rule.keys());
-        keys.any(|key| !["group", "accessRights", "chroot", "scopes", "role"].contains(&key.as_str()))
-    };
     let has_variable = |pointer: &&str| {
         let marker = settings
             .pointer(pointer)
@@ -395,9 +396,21 @@ fn of_steps_and_keys(settings: &str) -> Level {
     };
     let is_new = ["/from/marker", "/to/marker"].iter().any(has_variable)
         || items("steps").any(is_new_step)
-        || items("rules").any(is_new_rule)
         || items("purposes").any(|purpose| purpose == "unzip");
-    if_set(&is_new, Level::V0_4)
+    if_set(&is_new, Level::V0_4).max(highest(items("rules").map(of_rule)))
+}
+
+/// Returns the level of a provider's rule.
+fn of_rule(rule: &Value) -> Level {
+    let keys = rule.as_object().into_iter().flat_map(|rule| rule.keys());
+    highest(keys.map(|key| match key.as_str() {
+        // Only rules of the console have no `chroot` beside their `role`.
+        "role" => if_set(&rule.get("chroot").is_some(), Level::V0_6),
+        "group" | "accessRights" | "chroot" | "scopes" => ANY,
+        "rights" | "folders" | "maxBytes" | "maxFiles" | "maxSessions" | "allowedNetworks" => Level::V0_4,
+        "uploadBytesPerSecond" | "downloadBytesPerSecond" => Level::V0_4,
+        _ => Level::V0_6,
+    }))
 }
 
 fn of_operator(operator: &NamedOperator) -> Level {

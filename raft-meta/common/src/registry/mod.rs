@@ -10,6 +10,7 @@
 //! other versions must read them.
 
 mod account;
+mod account_values;
 mod association;
 mod association_state;
 mod audit;
@@ -19,6 +20,7 @@ pub mod decode;
 mod error;
 mod file_rights;
 mod former_directories;
+mod grant;
 mod grant_starts;
 mod group;
 mod guards;
@@ -34,6 +36,7 @@ mod position;
 mod resolve;
 mod resource;
 mod restrictions;
+mod role;
 mod row;
 #[cfg(any(test, feature = "simulation"))]
 pub mod samples;
@@ -49,6 +52,8 @@ mod webhook;
 mod tests;
 
 pub use self::account::{Access, Account};
+use self::account_values::ClientOptions;
+pub use self::account_values::{AccountValues, FOLDER_FIELD, FieldSet};
 pub use self::association::{Association, HistoryLimits, Home, is_origin};
 pub use self::association_state::AssociationState;
 pub use self::audit::{AuditEntry, Author};
@@ -59,14 +64,15 @@ pub use self::configuration::{Configuration, ConfigurationChange, ManagedObject,
 pub use self::error::RegistryError;
 pub use self::file_rights::{FileRights, FileRightsChange, Folder, Right, Rights};
 pub use self::former_directories::FormerDirectories;
+pub use self::grant::{Grant, NAME_PLACEHOLDER, path_for};
 pub use self::grant_starts::{GrantStart, GrantStarts};
 pub use self::group::{ANY_REPLICA, Group, GroupChange, ReplicaCommand, ReplicaMove, Replication};
 pub use self::guards::Guards;
 pub use self::key::SigningKey;
 pub use self::limits::{Limits, LimitsChange, parse_network};
 pub use self::logins::{
-    AccountLogins, AppPassword, Invitation, Issuer, IssuerId, LoginChange, NotedLogin, OneTimeCode,
-    ProviderIdentity, Totp,
+    AccountLogins, AppPassword, DIRECTORY_ISSUER, Invitation, Issuer, IssuerId, LoginChange, NotedLogin,
+    OneTimeCode, ProviderIdentity, Totp,
 };
 pub use self::lookup::{FoundAccount, is_mail_name};
 pub use self::moves::{AssociationMove, MoveCommand, MovePhase};
@@ -76,6 +82,7 @@ pub use self::position::RegistryPosition;
 pub use self::resolve::{Outcome, ResolvedCommand, check_http_url, is_mail_address};
 pub use self::resource::{ASSOCIATION_OWNER, Resource, ResourceChange, ResourceKind};
 pub use self::restrictions::{AccountProtocol, Restrictions, RestrictionsChange};
+pub use self::role::{Membership, MembershipChange, Role};
 pub use self::row::{Row, RowChange, RowKey};
 pub use self::scope::{Scope, Scopes};
 pub use self::secrets_key::{ReplacedKey, ResealedText, SecretsKeyChoice};

@@ -9,8 +9,8 @@ use uuid::Uuid;
 
 use crate::limits::{
     EXPECTATIONS_MAX_COUNT, FLOW_USES_MAX_COUNT, FLOWS_MAX_COUNT, MIRRORS_MAX_COUNT, PGP_KEYS_MAX_COUNT,
-    PROVIDERS_MAX_COUNT, RESOURCE_USES_MAX_COUNT, RETENTION_RULES_MAX_COUNT, SHARES_MAX_COUNT,
-    TARGETS_MAX_COUNT,
+    PROVIDERS_MAX_COUNT, RESOURCE_USES_MAX_COUNT, RETENTION_RULES_MAX_COUNT, ROLES_MAX_COUNT,
+    SHARES_MAX_COUNT, TARGETS_MAX_COUNT,
 };
 
 /// `created_by` of a webhook or resource that belongs to its association, and so outlives every user.
@@ -36,10 +36,12 @@ pub enum ResourceKind {
     Flow,
     /// OpenPGP key for the steps of flows.
     Key,
-    /// Provider of single sign-on.
+    /// Provider of single sign-on, or LDAP directory.
     Provider,
     /// Name and logo of an association on its pages.
     Brand,
+    /// Rights, limits and options that accounts share.
+    Role,
 }
 
 impl ResourceKind {
@@ -60,6 +62,7 @@ impl ResourceKind {
             Self::Key => ("key", PGP_KEYS_MAX_COUNT, 0),
             Self::Provider => ("provider", PROVIDERS_MAX_COUNT, 0),
             Self::Brand => ("brand", 1, 0),
+            Self::Role => ("role", ROLES_MAX_COUNT, 0),
         }
     }
 
@@ -144,6 +147,12 @@ impl Resource {
         self.kind == ResourceKind::Mirror && has_bucket_mode(&self.settings)
     }
 
+    /// Returns true for a provider of the kind `ldap`.
+    #[must_use]
+    pub fn is_directory(&self) -> bool {
+        self.kind == ResourceKind::Provider && has_directory_kind(&self.settings)
+    }
+
     /// Returns true if an association owns the resource, or the operator offers it to that association.
     #[must_use]
     pub fn is_usable_by(&self, association: AssociationId) -> bool {
@@ -155,6 +164,11 @@ impl Resource {
 /// Returns true if settings in compact JSON have the mode `bucket`. A quote inside a text is escaped.
 pub(super) fn has_bucket_mode(settings: &str) -> bool {
     settings.contains(r#""mode":"bucket""#)
+}
+
+/// Returns true if settings in compact JSON have the kind `ldap`.
+pub(super) fn has_directory_kind(settings: &str) -> bool {
+    settings.contains(r#""kind":"ldap""#)
 }
 
 /// New values of a resource; `None` keeps the old one.

@@ -68,7 +68,7 @@ impl Method {
 /// Role of a process in the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
-pub enum Role {
+pub enum PeerRole {
     /// A member of the metadata cluster. Its name is its ID.
     Member = 1,
     /// A storage node.
@@ -81,12 +81,12 @@ pub enum Role {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Identity {
     /// Role of the process.
-    pub role: Role,
+    pub role: PeerRole,
     /// Name within the role.
     pub name: String,
 }
 
-impl Role {
+impl PeerRole {
     const ALL: [(Self, &'static str); 3] = [
         (Self::Member, "member"),
         (Self::Node, "node"),
@@ -109,7 +109,7 @@ impl Identity {
     #[must_use]
     pub fn member(id: u64) -> Self {
         Self {
-            role: Role::Member,
+            role: PeerRole::Member,
             name: id.to_string(),
         }
     }
@@ -118,7 +118,7 @@ impl Identity {
     #[must_use]
     pub fn node(name: &str) -> Self {
         Self {
-            role: Role::Node,
+            role: PeerRole::Node,
             name: name.to_owned(),
         }
     }
@@ -127,7 +127,7 @@ impl Identity {
     #[must_use]
     pub fn operator(name: &str) -> Self {
         Self {
-            role: Role::Operator,
+            role: PeerRole::Operator,
             name: name.to_owned(),
         }
     }
@@ -140,14 +140,14 @@ impl Identity {
 
     /// Decodes an identity. Returns `None` if the bytes are malformed.
     pub fn read(from: &mut impl Buf) -> Option<Self> {
-        let role = Role::of(from.try_get_u8().ok()?)?;
+        let role = PeerRole::of(from.try_get_u8().ok()?)?;
         get_text(from).map(|name| Self { role, name })
     }
 
     /// Returns the ID of a node, whose name has 16 hexadecimal digits.
     #[must_use]
     pub fn node_id(&self) -> Option<u64> {
-        (self.role == Role::Node)
+        (self.role == PeerRole::Node)
             .then(|| u64::from_str_radix(&self.name, 16).ok())
             .flatten()
     }
@@ -159,8 +159,8 @@ impl Identity {
     pub fn certificate_names(&self) -> Vec<String> {
         let own = format!("{}.{}.filegrid", self.role.word(), self.name);
         match self.role {
-            Role::Member => vec![own, tls::ANY_MEMBER.to_owned()],
-            Role::Node | Role::Operator => vec![own],
+            PeerRole::Member => vec![own, tls::ANY_MEMBER.to_owned()],
+            PeerRole::Node | PeerRole::Operator => vec![own],
         }
     }
 
@@ -177,7 +177,7 @@ impl Identity {
     /// Returns the identity in a DNS name of a certificate.
     fn of_certificate_name(name: &str) -> Option<Self> {
         let (word, rest) = name.strip_suffix(".filegrid")?.split_once('.')?;
-        let (role, _) = Role::ALL.into_iter().find(|(_, of)| *of == word)?;
+        let (role, _) = PeerRole::ALL.into_iter().find(|(_, of)| *of == word)?;
         Some(Self {
             role,
             name: rest.to_owned(),
@@ -189,8 +189,8 @@ impl Identity {
 impl fmt::Display for Identity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.role {
-            Role::Member | Role::Node => write!(f, "{}-{}", self.role.word(), self.name),
-            Role::Operator => f.write_str(&self.name),
+            PeerRole::Member | PeerRole::Node => write!(f, "{}-{}", self.role.word(), self.name),
+            PeerRole::Operator => f.write_str(&self.name),
         }
     }
 }

@@ -15,7 +15,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
-use super::{CertificateAuthority, Identity, Role};
+use super::{CertificateAuthority, Identity, PeerRole};
 use crate::{expiry, key_file};
 
 /// DNS name that clients verify. Every member's certificate has it besides its own name.
@@ -54,7 +54,7 @@ impl Credentials {
             Self::Files(files) => return Security::from_files(files),
             Self::SharedSecret(path) => path,
         };
-        if identity.role == Role::Member {
+        if identity.role == PeerRole::Member {
             create_secret(path).map_err(|error| format!("cannot create {}: {error}", path.display()))?;
         }
         check_secret(path).map_err(|error| {

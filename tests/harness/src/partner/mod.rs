@@ -6,6 +6,8 @@ mod bucket;
 pub mod exchange;
 mod programs;
 
+pub(crate) use self::programs::find_program;
+
 use std::fs::{self, File, Permissions};
 use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt as _;

@@ -85,7 +85,7 @@ pub(super) fn command(kind: PartnerKind, directory: &Path, port: u16) -> Command
 }
 
 /// Returns the absolute path of a program in `PATH`.
-fn find_program(name: &str) -> PathBuf {
+pub(crate) fn find_program(name: &str) -> PathBuf {
     let directories = std::env::var_os("PATH").unwrap_or_default();
     let mut paths = std::env::split_paths(&directories).map(|directory| directory.join(name));
     let path = paths.find(|path| path.is_file());

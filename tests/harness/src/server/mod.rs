@@ -3,10 +3,10 @@
 mod client;
 mod command;
 
-use std::io::{BufRead, BufReader, Lines};
+use std::io::{BufRead, BufReader};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::{Child, ChildStdout, Command, Stdio};
+use std::process::{Child, Command, Stdio};
 
 use filegridctl::admin_client::AdminClient;
 use filegridctl::settings::AdminSettings;
@@ -30,9 +30,8 @@ pub struct Server {
     ports: Value,
     keys: Vec<String>,
     operator_token: String,
-    first_upload: String,
-    /// Rest of what the first start prints.
-    output: Option<Lines<BufReader<ChildStdout>>>,
+    /// Lines that the first start has printed.
+    printed: Vec<String>,
     /// Token of the first API user.
     pub token: String,
     settings: Vec<(String, String)>,
@@ -73,16 +72,20 @@ impl Server {
         let mut server = Self::on(&directory.path().join("data"), owned(settings), change);
         server.has_tls_client = has_tls_client;
         server.directory = Some(directory);
-        let mut output = BufReader::new(server.child.stdout.take().unwrap()).lines();
-        let lines: Vec<String> = output.by_ref().take(5).map(Result::unwrap).collect();
+        let mut lines = Vec::new();
+        for line in BufReader::new(server.child.stdout.as_mut().unwrap()).lines() {
+            lines.push(line.unwrap());
+            if lines.last().unwrap().contains("#setup=") {
+                break;
+            }
+        }
         server.keys = lines
             .iter()
             .take(3)
             .map(|line| line.split_once(": ").unwrap().1.to_owned())
             .collect();
         server.operator_token = lines[3].strip_prefix("OperatorToken: ").unwrap().to_owned();
-        server.first_upload.clone_from(&lines[4]);
-        server.output = Some(output);
+        server.printed = lines;
         server.token = server.login(&server.keys);
         server
     }
@@ -196,13 +199,12 @@ impl Server {
             ports: Value::Null,
             keys: Vec::new(),
             operator_token: String::new(),
-            first_upload: String::new(),
-            output: None,
+            printed: Vec::new(),
             token: String::new(),
             settings,
             announced: Vec::new(),
             // The limit of open files depends on the machine.
-            tolerated: vec!["lowered connections_max".to_owned()],
+            tolerated: Vec::new(),
             has_tls_client: false,
         };
         server.ports = server.wait();
@@ -398,14 +400,23 @@ impl Server {
     }
 
     /// Returns the upload command that the first start printed.
-    pub fn first_upload(&self) -> &str {
-        &self.first_upload
+    pub fn first_upload(&self) -> String {
+        let lines = self.printed.iter().skip_while(|line| !line.contains("TOKEN="));
+        lines
+            .take_while(|line| !line.is_empty())
+            .map(|line| format!("{line}\n"))
+            .collect()
     }
 
     /// Returns the address that the first start has printed for a browser.
-    pub fn setup_url(&mut self) -> String {
-        let line = self.output.take().unwrap().nth(1).unwrap().unwrap();
-        line.rsplit(' ').next().unwrap().to_owned()
+    pub fn setup_url(&self) -> String {
+        self.printed
+            .last()
+            .unwrap()
+            .rsplit(' ')
+            .next()
+            .unwrap()
+            .to_owned()
     }
 
     /// Requires that the server logs a warning or an error with this text.

@@ -9,8 +9,8 @@ use super::{
 use crate::cluster_version::Level;
 use crate::limits::{ACCOUNT_KEYS_MAX_COUNT, ACCOUNTS_MAX_COUNT, HASH_MAX_BYTES, USERNAME_MAX_BYTES};
 use crate::registry::{
-    Account, AccountChange, AssociationState, Edit, GrantStarts, NewAccount, Registry, RegistryError, Row,
-    RowChange, RowKey, SshKey, is_mail_name,
+    Account, AccountChange, AssociationState, Edit, GrantStarts, LoginChange, NewAccount, Registry,
+    RegistryError, Row, RowChange, RowKey, SshKey, is_mail_name,
 };
 
 impl Registry {
@@ -49,6 +49,8 @@ impl Registry {
         };
         check(&account)?;
         check_free(tenant, &account)?;
+        let membership = account.logins.membership.as_deref();
+        self.check_role_revision(association, membership, wanted.role_revision)?;
         check_room(
             "association",
             tenant.accounts().len(),
@@ -100,10 +102,12 @@ impl Registry {
             new.logins.app_passwords.clear();
             new.logins.must_change_password = false;
         }
-        change
-            .logins
-            .iter()
-            .try_for_each(|step| logins::apply(&mut new, step))?;
+        for step in &change.logins {
+            if let LoginChange::Membership(step) = step {
+                self.check_role_revision(association, step.new.as_ref(), step.role_revision)?;
+            }
+            logins::apply(&mut new, step)?;
+        }
         logins::end_outdated_invitation(old, &mut new);
         // The person keeps its directory, which would otherwise go to the next one with the old name.
         if let Some(person) = &mut new.logins.identity

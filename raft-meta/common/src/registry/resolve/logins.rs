@@ -82,6 +82,13 @@ pub(super) fn apply(account: &mut Account, change: &LoginChange) -> Result<(), R
             logins.app_passwords.remove(index);
         }
         LoginChange::Identity(identity) => logins.identity.clone_from(identity),
+        LoginChange::Membership(step) if step.old.as_ref() == logins.membership.as_deref() => {
+            logins.membership = step.new.clone().map(Box::new);
+        }
+        LoginChange::Membership(_) => {
+            let reason = "the account was changed at the same time; repeat the request";
+            return Err(RegistryError::Conflict(reason.to_owned()));
+        }
         LoginChange::Email(address) => logins.email.clone_from(address),
         LoginChange::MustChangePassword(is_required) => logins.must_change_password = *is_required,
         LoginChange::Invite { invitation, email } => {
@@ -163,6 +170,10 @@ pub(super) fn check(account: &Account) -> Result<(), RegistryError> {
     let Some(identity) = &logins.identity else {
         return Ok(());
     };
+    if logins.membership.is_some() {
+        let reason = "the rules of the provider decide the role of this account; change those";
+        return Err(RegistryError::invalid("Role", reason));
+    }
     check_text("issuer", &identity.issuer)?;
     check_text("sub", &identity.subject)?;
     if identity

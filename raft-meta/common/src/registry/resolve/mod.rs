@@ -13,6 +13,7 @@ mod moves;
 mod node;
 mod operator;
 mod resource;
+mod role;
 mod secrets_key;
 mod user;
 mod webhook;

@@ -26,6 +26,11 @@ impl Registry {
                 _ => format!("there are {max_count} {name}s already, the maximum; delete one first"),
             }));
         }
+        // A login by password names no provider.
+        if resource.is_directory() && self.directory_of(association).is_some() {
+            let reason = "the association has a provider of the kind ldap already; change that one";
+            return Err(RegistryError::Conflict(reason.to_owned()));
+        }
         self.check_uses(association, resource.uses.iter())?;
         let mut resource = checked(resource.clone())?;
         resource.revision = 1;
@@ -71,7 +76,11 @@ impl Registry {
         association: AssociationId,
         id: Uuid,
     ) -> Result<ResolvedCommand, RegistryError> {
-        let name = self.resource_or_refuse(association, id)?.kind.name();
+        let resource = self.resource_or_refuse(association, id)?;
+        if resource.kind == ResourceKind::Role {
+            self.check_role_unused(resource)?;
+        }
+        let name = resource.kind.name();
         let is_user = |other: &&Arc<Resource>| other.uses.contains(&id);
         let user = match self.association_state(association) {
             Some(state) => state.resources().find(is_user),

@@ -54,6 +54,7 @@ pub(super) fn registry(count: u128) -> Registry {
 
 pub(super) fn account(username: &str) -> NewAccount {
     NewAccount {
+        role_revision: 0,
         file_rights: Default::default(),
         username: username.to_owned(),
         access: Access::ReadWrite,

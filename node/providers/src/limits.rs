@@ -20,3 +20,19 @@ pub(crate) const RULES_MAX_COUNT: usize = 100;
 pub(crate) const TEXT_MAX_BYTES: usize = 255;
 /// Longest `recheckDays`.
 pub(crate) const RECHECK_MAX_DAYS: u16 = 365;
+/// Servers of a directory. A login may wait for each in turn.
+pub(crate) const URLS_MAX_COUNT: usize = 5;
+/// Time that one server of a directory has for a login, or for the look-up of one person.
+pub(crate) const SERVER_TIMEOUT: Duration = Duration::from_secs(5);
+/// Logins that ask one directory at the same time. With 30 ms to it, they serve 100 logins a second.
+pub(crate) const DIRECTORY_LOGINS_MAX_COUNT: usize = 32;
+/// Longest message of a directory. The node asks for a few short attributes.
+pub(crate) const REPLY_MAX_BYTES: usize = 256 << 10;
+/// Levels of nested elements in such a message. An entry has six.
+pub(crate) const REPLY_MAX_DEPTH: usize = 16;
+/// Groups of a person, with nested ones. Active Directory allows 1,015, and returns 1,000 for a search.
+pub(crate) const GROUPS_MAX_COUNT: usize = 1000;
+/// Longest distinguished name of a person or group.
+pub(crate) const DN_MAX_BYTES: usize = 1024;
+/// Groups whose own groups one search finds, which keeps the request below the 256 KiB of OpenLDAP.
+pub(crate) const FILTER_VALUES_MAX_COUNT: usize = 100;

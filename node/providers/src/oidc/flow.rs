@@ -11,11 +11,11 @@ use filegrid_common::credentials::random_text;
 use filegrid_common::registry::Resource;
 use serde::{Deserialize, Serialize};
 
-use crate::client::{Discovery, ProviderClient, ProviderSession};
-use crate::id_token::{self, Claims, KeySet, Person};
+use super::client::{Discovery, ProviderClient, ProviderSession};
+use super::id_token::{self, Claims, KeySet};
 use crate::limits::LOGIN_MAX_S;
 use crate::settings::parse_url;
-use crate::{ProviderCredentials, ProviderSettings};
+use crate::{Person, ProviderCredentials, ProviderSettings, ProviderTest};
 
 /// Provider with all that requests to it need.
 pub struct ProviderConnection {
@@ -38,20 +38,6 @@ pub struct PendingLogin {
     until_s: u64,
     /// True if the provider was told to ignore its own session.
     is_fresh: bool,
-}
-
-/// Result of the test of a provider.
-#[derive(Serialize)]
-pub struct ProviderTest {
-    ok: bool,
-    stages: Vec<TestStage>,
-}
-
-#[derive(Serialize)]
-struct TestStage {
-    name: &'static str,
-    ok: bool,
-    detail: String,
 }
 
 #[derive(Deserialize)]
@@ -161,18 +147,16 @@ impl ProviderClient {
 
     /// Tries all of a login that needs no person, and stops at the first stage that fails.
     pub async fn test(&self, provider: &Arc<ProviderConnection>) -> ProviderTest {
-        let mut stages = Vec::new();
+        let mut test = ProviderTest::new();
         for name in ["discovery", "keys", "client"] {
             let own = Arc::clone(provider);
             let work = |session: Arc<ProviderSession>| async move { own.test(&session, name).await };
             let result = self.run(&provider.resource, work).await;
-            let (ok, detail) = (result.is_ok(), result.unwrap_or_else(|error| error.to_string()));
-            stages.push(TestStage { name, ok, detail });
-            if !ok {
-                return ProviderTest { ok, stages };
+            if !test.note(name, result.map_err(|error| error.to_string())) {
+                break;
             }
         }
-        ProviderTest { ok: true, stages }
+        test
     }
 }
 

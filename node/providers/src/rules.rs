@@ -1,87 +1,48 @@
 //! Rules of a provider, and the rights that they give a person.
 
 use filegrid_common::registry::{
-    Access, Account, AccountView, ConsoleRole, FileRights, Folder, Limits, Right, Rights, Scope, Scopes,
+    Account, AccountValues, AccountView, ConsoleRole, Folder, Grant, NAME_PLACEHOLDER, Registry, Scope,
+    Scopes, path_for,
 };
-use filegrid_tree::TreePath;
+use filegrid_tree::{AssociationId, TreePath};
 use serde::{Deserialize, Serialize};
 
+use crate::ldap::normal_dn;
 use crate::settings::{ProviderSettings, check_text};
-
-/// Stands for the name of the person in the paths of a rule.
-const NAME: &str = "{name}";
 
 /// Root of a rule that only adds folders. No folder shows it, since paths have no control characters.
 const NO_ROOT: &str = "/\u{7f}";
 
-/// Rights of the members of a group: a role in the console, or the other fields in an association.
+/// Rights of the members of a group.
 ///
 /// A rule with only `folders` admits nobody, and adds its folders for those whom another rule admits.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct ProviderRule {
-    /// Value in the claim with the groups, or `*`.
-    pub(crate) group: String,
+    /// Value in the claim with the groups, distinguished name of a directory's group, or `*`.
+    pub group: String,
+    /// Values of the accounts. Paths begin at the root of the provider.
+    #[serde(flatten)]
+    pub grant: Grant,
+    /// Role whose fields apply where the rule has none; in the console `operator` or `viewer`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    access_rights: Option<Access>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    chroot: Option<String>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    rights: Option<Rights>,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) folders: Vec<Folder>,
-    /// Management scopes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub scopes: Option<Scopes>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    max_bytes: Option<u64>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    max_files: Option<u64>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    max_sessions: Option<u32>,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    allowed_networks: Vec<String>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    upload_bytes_per_second: Option<u64>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    download_bytes_per_second: Option<u64>,
-    /// Rights in the console.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub role: Option<ConsoleRole>,
+    pub role: Option<String>,
 }
 
 /// Rights that the rules of a provider give a person.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PersonRights {
-    /// Permission on files.
-    pub access: Access,
     /// Root directory in the tree of the association.
     pub chroot: String,
     /// Those among the root and the paths of the folders that are meant for this person alone.
     pub personal_paths: Vec<String>,
-    /// Rights on the root, and the folders of all matching rules.
-    pub file_rights: FileRights,
-    /// Management scopes.
-    pub scopes: Scopes,
-    /// Limits; the default if the rule has none.
-    pub limits: Limits,
-}
-
-/// Returns the path in the tree for a pattern, which begins at the root of the provider.
-fn path_for(root: &TreePath, pattern: &str, name: &str) -> Result<String, String> {
-    // People can choose their name at some providers.
-    if pattern.contains(NAME) && (name.contains(['/', '\\']) || name.trim_matches('.').is_empty()) {
-        return Err(format!("the name {name:?} cannot be that of a directory"));
-    }
-    let path = TreePath::parse_chroot(&pattern.replace(NAME, name)).map_err(|error| error.to_string())?;
-    Ok(root.join(&path).to_string())
+    /// Values of the first matching rule, with the folders of all matching rules.
+    pub values: AccountValues,
 }
 
 impl PersonRights {
     fn view(&self) -> Result<AccountView, String> {
-        self.file_rights
-            .view(self.access, &self.chroot)
-            .map_err(|error| error.to_string())
+        let view = self.values.file_rights.view(self.values.access, &self.chroot);
+        view.map_err(|error| error.to_string())
     }
 
     /// Adds the folder of a later rule, unless it adds nothing or contradicts the earlier ones.
@@ -95,25 +56,18 @@ impl PersonRights {
         if self.view().is_ok_and(adds_nothing) {
             return;
         }
-        self.file_rights.folders.push(folder);
+        self.values.file_rights.folders.push(folder);
         if self.view().is_err() {
-            self.file_rights.folders.pop();
+            self.values.file_rights.folders.pop();
         }
     }
 }
 
 impl ProviderRule {
-    /// Returns the limits that the rule sets.
+    /// Returns the rights that the rule gives in the console.
     #[must_use]
-    pub fn limits(&self) -> Limits {
-        Limits {
-            max_bytes: self.max_bytes,
-            max_files: self.max_files,
-            max_sessions: self.max_sessions,
-            allowed_networks: self.allowed_networks.clone(),
-            upload_bytes_per_second: self.upload_bytes_per_second,
-            download_bytes_per_second: self.download_bytes_per_second,
-        }
+    pub fn console_role(&self) -> Option<ConsoleRole> {
+        ConsoleRole::deserialize(serde_json::Value::from(self.role.as_deref()?)).ok()
     }
 
     pub(crate) fn matches(&self, groups: &[String]) -> bool {
@@ -121,102 +75,66 @@ impl ProviderRule {
     }
 
     fn admits(&self) -> bool {
-        self.role.is_some() || self.chroot.is_some()
+        self.role.is_some() || self.grant.chroot.is_some()
     }
 
     /// Returns the rights that this rule alone gives. One with only folders has none on its root.
     fn rights_for(&self, root: &TreePath, name: &str) -> Result<PersonRights, String> {
-        let folders = self.folders.iter().map(|folder| {
-            let path = folder
-                .path
-                .as_ref()
-                .map(|pattern| path_for(root, pattern, name))
-                .transpose()?;
-            let name = folder.name.trim_matches('/').to_owned();
-            Ok(Folder {
-                name,
-                path,
-                rights: folder.rights,
-            })
-        });
-        let pattern = self.chroot.as_deref().unwrap_or(NO_ROOT);
-        let paths = self.folders.iter().filter_map(|folder| folder.path.as_deref());
-        let personal = paths.chain([pattern]).filter(|pattern| pattern.contains(NAME));
+        let pattern = self.grant.chroot.as_deref().unwrap_or(NO_ROOT);
+        let chroot = path_for(root, pattern, name)?;
+        let mut personal_paths = self.grant.personal_folders(root, name)?;
+        personal_paths.extend(pattern.contains(NAME_PLACEHOLDER).then(|| chroot.clone()));
         Ok(PersonRights {
-            access: self
-                .access_rights
-                .unwrap_or_else(|| self.rights.unwrap_or_default().into()),
-            chroot: path_for(root, pattern, name)?,
-            personal_paths: personal
-                .map(|pattern| path_for(root, pattern, name))
-                .collect::<Result<_, _>>()?,
-            file_rights: FileRights {
-                rights: self.rights.or((!self.admits()).then_some(Rights::NONE)),
-                folders: folders.collect::<Result<_, String>>()?,
-            },
-            scopes: self.scopes.unwrap_or_default(),
-            limits: self.limits().checked().map_err(|error| error.to_string())?,
+            chroot,
+            personal_paths,
+            values: self.grant.values(root, name)?,
         })
     }
 
     pub(crate) fn check(&self, is_for_console: bool) -> Result<(), String> {
         check_text(&self.group).map_err(|reason| format!("group: {reason}"))?;
-        let has_rights = self.access_rights.is_some() || self.rights.is_some();
-        let has_account_fields = has_rights
-            || self.chroot.is_some()
-            || self.scopes.is_some()
-            || self.limits() != Limits::default();
+        let grant = &self.grant;
         if is_for_console {
-            let is_valid = self.role.is_some() && !has_account_fields && self.folders.is_empty();
-            return is_valid
-                .then_some(())
-                .ok_or_else(|| "expected only group and role".to_owned());
+            let is_valid = self.console_role().is_some() && *grant == Grant::default();
+            let reason = "expected only group and role, which is operator or viewer";
+            return is_valid.then_some(()).ok_or_else(|| reason.to_owned());
         }
-        let only_adds = !has_account_fields
-            && !self.folders.is_empty()
-            && self.folders.iter().all(|folder| folder.path.is_some());
-        if self.role.is_some() || !(only_adds || (has_rights && self.chroot.is_some())) {
-            return Err(
-                "expected group, accessRights and chroot, and no role; or only group and folders with a path"
-                    .to_owned(),
-            );
+        let mut only_folders = Grant::default();
+        only_folders.folders.clone_from(&grant.folders);
+        let only_adds = self.role.is_none()
+            && *grant == only_folders
+            && !grant.folders.is_empty()
+            && grant.folders.iter().all(|folder| folder.path.is_some());
+        if !(only_adds || (grant.has_root_rights() && grant.chroot.is_some())) {
+            let reason =
+                "expected group, chroot, and role or accessRights; or only group and folders with a path";
+            return Err(reason.to_owned());
         }
-        let paths = self
-            .folders
-            .iter()
-            .filter_map(|folder| Some(("folders", folder.path.as_ref()?)));
-        for (field, pattern) in self.chroot.iter().map(|pattern| ("chroot", pattern)).chain(paths) {
-            // With the placeholder of another product, all people would share one directory.
-            let is_placeholder =
-                |part: &&str| part.starts_with(['%', '$']) || part.replace(NAME, "").contains(['{', '}']);
-            if let Some(part) = pattern.split('/').find(is_placeholder) {
-                return Err(format!(
-                    "{field}: {part:?} looks like a placeholder; the only one is {NAME}"
-                ));
-            }
-            if field == "folders" && pattern.is_empty() {
-                return Err("folders: a path is empty; leave it out".to_owned());
-            }
-            path_for(&TreePath::root(), pattern, "name").map_err(|reason| format!("{field}: {reason}"))?;
-        }
-        let rights = self.rights_for(&TreePath::root(), "name")?;
-        rights.view()?;
-        let may_list = rights.file_rights.anywhere(rights.access).has(Right::List);
-        match rights
-            .scopes
-            .iter()
-            .find(|scope| !may_list || !Scopes::management().has(*scope))
-        {
-            Some(scope) => Err(format!(
-                "scopes: an account with these accessRights cannot get {}",
-                scope.name()
-            )),
-            None => Ok(()),
-        }
+        grant.check(NO_ROOT)
     }
 }
 
 impl ProviderSettings {
+    /// Returns the settings as they act: each rule has the fields of its role, and a normalised group.
+    ///
+    /// All other methods for rules need such settings.
+    #[must_use]
+    pub fn with_roles(mut self, registry: &Registry, association: AssociationId) -> Self {
+        let is_directory = self.is_directory();
+        for rule in &mut self.rules {
+            let name = rule.role.as_ref().filter(|_| !association.is_nil());
+            if let Some(mut role) = name.and_then(|name| registry.role(association, name)) {
+                // An edit of the role would otherwise separate people from their files.
+                role.grant.chroot = None;
+                rule.grant = rule.grant.over(&role.grant);
+            }
+            if is_directory {
+                rule.group = normal_dn(&rule.group);
+            }
+        }
+        self
+    }
+
     /// Returns true if a rule is for this group.
     #[must_use]
     pub fn names_group(&self, group: &str) -> bool {
@@ -249,15 +167,15 @@ impl ProviderSettings {
         };
         let mut all = first.rights_for(root, name)?;
         all.view()?;
-        let others = self
-            .rules
-            .iter()
-            .filter(|rule| !std::ptr::eq(*rule, first) && rule.matches(groups) && !rule.folders.is_empty());
+        let others = self.rules.iter().filter(|rule| {
+            !std::ptr::eq(*rule, first) && rule.matches(groups) && !rule.grant.folders.is_empty()
+        });
         for rule in others {
             let own = rule.rights_for(root, name)?;
             let Ok(view) = own.view() else { continue };
             let has_folders = |path: &String| {
-                own.file_rights
+                own.values
+                    .file_rights
                     .folders
                     .iter()
                     .any(|folder| folder.path.as_ref().unwrap_or(&own.chroot) == path)
@@ -268,7 +186,7 @@ impl ProviderSettings {
                     .filter(|path| has_folders(path))
                     .cloned(),
             );
-            for folder in own.file_rights.folders {
+            for folder in own.values.file_rights.folders {
                 // A folder without a path means a directory in the root of its own rule, never one of the first rule.
                 let (named, present) = (TreePath::from_walk(&folder.name), all.view()?);
                 let path = view
@@ -294,7 +212,7 @@ impl ProviderSettings {
             .filter_map(|rule| rule.rights_for(root, name).ok());
         all.any(|rights| {
             let views = rights.view().ok().zip(account.view().ok());
-            rights.scopes.and(account.logins.scopes) == account.logins.scopes
+            rights.values.scopes.and(account.logins.scopes) == account.logins.scopes
                 && views.is_some_and(|(granted, present)| granted.excess_of(&present).is_empty())
         })
     }
@@ -302,7 +220,7 @@ impl ProviderSettings {
     /// Returns the text for `{name}` with which a rule gives this root; `None` if it is no personal one.
     #[must_use]
     pub fn name_in_root(&self, root: &TreePath, chroot: &str) -> Option<String> {
-        let patterns = self.rules.iter().filter_map(|rule| rule.chroot.as_ref());
+        let patterns = self.rules.iter().filter_map(|rule| rule.grant.chroot.as_ref());
         let patterns: Vec<_> = patterns
             .map(|pattern| root.join(&TreePath::from_walk(pattern)))
             .collect();
@@ -311,7 +229,7 @@ impl ProviderSettings {
             return None;
         }
         patterns.iter().find_map(|pattern| {
-            let (before, after) = pattern.as_str().split_once(NAME)?;
+            let (before, after) = pattern.as_str().split_once(NAME_PLACEHOLDER)?;
             let name = chroot.strip_prefix(before)?.strip_suffix(after)?;
             (!name.is_empty() && !name.contains('/')).then(|| name.to_owned())
         })
@@ -326,6 +244,7 @@ impl ProviderSettings {
                 &of.scope,
                 &of.name_claim,
                 &of.groups_claim,
+                (&of.urls, &of.base_dn, &of.name_attribute),
             )
         };
         let old_rules = old
@@ -340,7 +259,7 @@ impl ProviderSettings {
                         .any(|new| new.admits() && new.group == earlier.group)
             };
             let position = old_rules.iter().position(|old| old == *rule);
-            rule.scopes.unwrap_or_default() != Scopes::default()
+            rule.grant.scopes.unwrap_or_default() != Scopes::default()
                 && !position.is_some_and(|position| old_rules[..position].iter().all(is_shielded))
         });
         rules.map(|(_, rule)| rule)
@@ -350,17 +269,8 @@ impl ProviderSettings {
     #[must_use]
     pub fn needed_scopes(&self) -> Scopes {
         let accounts = Scopes::of(&[Scope::AccountCreate, Scope::AccountUpdate]);
-        self.rules.iter().fold(accounts, |all, rule| {
-            let on_root = rule
-                .rights
-                .or(rule.access_rights.map(Rights::from))
-                .unwrap_or_default();
-            let rights = rule
-                .folders
-                .iter()
-                .fold(on_root, |rights, folder| rights.or(folder.rights));
-            all.or(rights.scopes()).or(rule.scopes.unwrap_or_default())
-        })
+        let add = |all: Scopes, rule: &ProviderRule| all.or(rule.grant.all_scopes());
+        self.rules.iter().fold(accounts, add)
     }
 }
 
@@ -406,6 +316,7 @@ mod tests {
                 rights_of(&rules, groups, "anna")
                     .unwrap()
                     .unwrap()
+                    .values
                     .file_rights
                     .folders
             )
@@ -420,6 +331,7 @@ mod tests {
             rights_of(&rules, &["staff", "audit"], "anna")
                 .unwrap()
                 .unwrap()
+                .values
                 .limits
                 .max_bytes,
             Some(5)

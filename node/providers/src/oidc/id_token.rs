@@ -8,8 +8,8 @@ use jsonwebtoken::{Algorithm, DecodingKey, Validation, decode, decode_header};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use crate::ProviderSettings;
 use crate::limits::{CLOCK_SKEW_S, TEXT_MAX_BYTES};
+use crate::{Person, ProviderSettings};
 
 /// Keys that are tried. Each try of a large RSA key takes a millisecond.
 const KEYS_MAX_COUNT: usize = 16;
@@ -20,21 +20,6 @@ pub(crate) type Claims = Map<String, Value>;
 #[derive(Deserialize)]
 pub(crate) struct KeySet {
     keys: Vec<Value>,
-}
-
-/// Person whom a provider has confirmed.
-#[derive(Debug, PartialEq, Eq)]
-pub struct Person {
-    /// `sub` of the token.
-    pub subject: String,
-    /// Name, up to an `@`.
-    pub name: String,
-    /// Name with what follows the `@`.
-    pub full_name: String,
-    /// Groups.
-    pub groups: Vec<String>,
-    /// Time at which the person has last authenticated at the provider, in Unix seconds, if that is known.
-    pub authenticated_s: Option<u64>,
 }
 
 impl KeySet {
@@ -157,7 +142,7 @@ fn texts(value: Option<&Value>) -> Vec<String> {
 /// Returns true if the rules depend on groups that the claims lack.
 fn lacks_groups(claims: &Claims, settings: &ProviderSettings) -> bool {
     let mut rules = settings.rules.iter().enumerate();
-    rules.any(|(index, rule)| rule.group != "*" && (index == 0 || !rule.folders.is_empty()))
+    rules.any(|(index, rule)| rule.group != "*" && (index == 0 || !rule.grant.folders.is_empty()))
         && find(claims, &settings.groups_claim).is_none()
 }
 
