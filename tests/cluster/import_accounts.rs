@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::process::{Command, Output};
 
-use filegrid_harness::{Server, built_programs};
+use filegrid_harness::Server;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -34,13 +34,8 @@ impl Workplace {
     }
 
     pub(crate) fn command(&self, arguments: &str) -> Command {
-        let mut command = Command::new(built_programs::directory().join("filegridctl"));
+        let mut command = self.server.operator_command();
         command
-            .env(
-                "FILEGRIDCTL_ADMIN",
-                format!("127.0.0.1:{}", self.server.port_of("admin")),
-            )
-            .env("FILEGRIDCTL_OPERATOR_TOKEN", self.server.operator_token())
             .current_dir(self.directory.path())
             .args(arguments.split(' '));
         command

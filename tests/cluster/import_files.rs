@@ -8,19 +8,14 @@ use std::os::unix::net::UnixListener;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use filegrid_harness::{Server, built_programs, poll, random_bytes};
+use filegrid_harness::{Server, poll, random_bytes};
 use serde_json::{Value, json};
 
 use super::transfers::{assert_equal, count, write};
 
 fn command(server: &Server, source: &Path, options: &[&str]) -> Command {
-    let mut command = Command::new(built_programs::directory().join("filegridctl"));
+    let mut command = server.operator_command();
     command
-        .env(
-            "FILEGRIDCTL_ADMIN",
-            format!("127.0.0.1:{}", server.port_of("admin")),
-        )
-        .env("FILEGRIDCTL_OPERATOR_TOKEN", server.operator_token())
         .args(["--json", "import", "files", "--to", "/old", "--server"])
         .arg(format!("http://127.0.0.1:{}", server.port))
         .args(options)

@@ -50,7 +50,8 @@ fn table_of_commands(program: &Path, old_table: &str) -> String {
         let start = format!("| `{name}`");
         let old_row = old_table.lines().find(|line| line.starts_with(&start));
         let links = old_row.and_then(|row| row.rsplit('|').nth(1)).unwrap_or(" ");
-        let (subcommands, summary) = (subcommands.join(","), summary.trim_end_matches('.'));
+        let subcommands = subcommands.join(",");
+        let summary = summary.trim_end_matches('.');
         format!("{start}{colon}{subcommands} | {summary}. |{links}|\n")
     };
     let rows: String = commands(&help(program, &[])).map(row).collect();

@@ -16,7 +16,7 @@ use serde_json::Value;
 pub use self::command::{failed_start, node_command, node_command_with, program};
 use crate::machine::Mount;
 use crate::signal::{self, Signal};
-use crate::{Patience, process};
+use crate::{Patience, built_programs, process};
 
 /// Running node with its data directory.
 pub struct Server {
@@ -368,6 +368,17 @@ impl Server {
     /// Returns the operator token that the first start printed.
     pub fn operator_token(&self) -> &str {
         &self.operator_token
+    }
+
+    /// Returns `filegridctl` with the address of this node and the operator token.
+    pub fn operator_command(&self) -> Command {
+        let mut command = Command::new(built_programs::directory().join("filegridctl"));
+        command.env(
+            "FILEGRIDCTL_ADMIN",
+            format!("127.0.0.1:{}", self.port_of("admin")),
+        );
+        command.env("FILEGRIDCTL_OPERATOR_TOKEN", &self.operator_token);
+        command
     }
 
     /// Returns a client of the operator's API.
