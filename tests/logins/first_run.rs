@@ -1,6 +1,9 @@
 //! The address of the first start creates one administrator.
 
-use filegrid_harness::{Response, Server};
+use std::process::Command;
+
+use filegrid_harness::process::{assert_success, run};
+use filegrid_harness::{Response, Server, node_command};
 use serde_json::json;
 
 use super::{NAME, NONE, PASSWORD, as_operator, expect, token};
@@ -98,6 +101,34 @@ fn the_operator_gets_a_new_address_until_an_administrator_exists() {
     expect(204, as_operator(&server, "DELETE", "/accounts/2", NONE));
     set_up(&server, &setup, "bert", PASSWORD).is_problem(410);
     expect(201, set_up(&server, &new_token(&server), "bert", PASSWORD));
+}
+
+/// Runs a node on a terminal, and prints its first line about the administrator.
+const ON_TERMINAL: &str = "
+import os, subprocess, sys
+screen, terminal = os.openpty()
+node = subprocess.Popen(sys.argv[1:], stdout=terminal, stderr=terminal)
+os.close(terminal)
+try:
+    print(next(line for line in open(screen) if 'administrator' in line))
+finally:
+    node.kill()
+";
+
+#[test]
+#[ignore = "needs python3"]
+fn a_later_start_prints_the_address_on_a_terminal() {
+    let mut server = Server::start();
+    server.stop_in_order();
+    let node = node_command(server.data());
+    let mut python = Command::new("python3");
+    python
+        .args(["-c", ON_TERMINAL])
+        .arg(node.get_program())
+        .args(node.get_args());
+    python.envs(node.get_envs().filter_map(|(name, value)| Some((name, value?))));
+    let line = assert_success(&run(&mut python));
+    assert!(line.contains("/#setup="), "{line}");
 }
 
 #[test]

@@ -352,6 +352,30 @@ fn accounts_that_are_created_during_edits_end_with_the_last_one() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn edits_of_a_role_refuse_no_login() {
+    let server = Server::start();
+    // A first login takes longest, because it waits for the history.
+    let names = Vec::from_iter((0..30).map(|number| format!("partner-{number}")));
+    for name in &names {
+        let fields = json!({"Username": name, "Password": PASSWORD, "Role": "partner"});
+        send(&server, "POST /ftpaccounts/create", &fields, 200);
+    }
+    std::thread::scope(|scope| {
+        let logins = scope.spawn(|| {
+            for name in &names {
+                let login = json!({"username": name, "password": PASSWORD});
+                send_as(&server, "", "POST /apiaccess/login", &login, 200);
+            }
+        });
+        for count in (1..).take_while(|_| !logins.is_finished()) {
+            let edit = json!({"deniedNames": [format!("*.{count}")]});
+            send(&server, "PATCH /roles/partner", &edit, 200);
+        }
+    });
+}
+
+#[test]
 fn a_configuration_has_roles_which_its_accounts_follow() {
     let server = Server::start();
     let mut document = json!({

@@ -92,7 +92,7 @@ pub(crate) fn check_shared_uses(
 ///
 /// [`Error::Forbidden`].
 pub(crate) fn require_whole_tree(caller: &Principal, reason: &str) -> Result<(), Error> {
-    if caller.root.is_root() && caller.view.is_none() {
+    if caller.has_whole_tree() {
         return Ok(());
     }
     let detail = format!("{reason}, so this needs a user without a root directory, Rights or Folders");

@@ -253,9 +253,7 @@ pub(crate) fn stopped_by(
 fn invitations_of(registry: &Registry, caller: Option<&Principal>, owner: &Owner) -> Vec<DependentJson> {
     let issuer = IssuerId::of_user(owner.account, &owner.name);
     let now_ms = filegrid_base::clock::now_ms();
-    let state = registry.association_state(owner.association);
-    let accounts = state.into_iter().flat_map(|state| state.accounts());
-    let invited = accounts.filter(|account| {
+    let invited = registry.accounts_of(owner.association).filter(|account| {
         let open = account.logins.open_invitation(now_ms);
         open.is_some_and(|open| open.is_from(&issuer))
     });

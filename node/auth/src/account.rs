@@ -57,7 +57,8 @@ pub struct AccountPrincipal {
     pub client: IpAddr,
     /// ID of the app password, if the login was by one.
     pub(super) app_password: Option<Uuid>,
-    pub(super) version: u64,
+    /// Account as the login has checked it.
+    pub(super) checked: Arc<Account>,
 }
 
 impl AccountPrincipal {
@@ -83,7 +84,7 @@ impl AccountPrincipal {
             restrictions: account.restrictions.clone(),
             client,
             app_password: None,
-            version: account.version,
+            checked: Arc::clone(account),
         })
     }
 
@@ -118,7 +119,7 @@ impl AccountPrincipal {
         };
         let association = state.association();
         account.is_active(clock::now_ms())
-            && account.version == self.version
+            && account.version == self.checked.version
             && !has_left(registry, account)
             && association.enabled
             && association.limits.allows(self.client)

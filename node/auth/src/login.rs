@@ -192,10 +192,10 @@ impl Login {
     ///
     /// # Errors
     ///
-    /// [`Error::Unauthorized`] if the account was deleted meanwhile.
+    /// [`Error::Internal`] if no key can sign it.
     pub fn account_token(&self, account: &AccountPrincipal) -> Result<AccessToken, Error> {
         let registry = self.registry.current();
-        self.new_token(&registry, owner_of(&registry, account)?, account.app_password)
+        self.new_token(&registry, owner_of(&registry, account), account.app_password)
     }
 
     /// Returns a token for a person who has authenticated at a provider at a time, or else an unknown one.
@@ -204,7 +204,7 @@ impl Login {
     ///
     /// # Errors
     ///
-    /// Those of [`Login::account_token`] and [`Login::renew`].
+    /// Those of [`Login::account_rights`] and [`Login::renew`].
     pub fn provider_token(
         &self,
         account: &AccountPrincipal,
@@ -221,10 +221,10 @@ impl Login {
     ///
     /// # Errors
     ///
-    /// [`Error::Unauthorized`] if the account was deleted meanwhile.
+    /// [`Error::Internal`] if the registry has an invalid root or folder for it.
     pub fn account_rights(&self, account: &AccountPrincipal) -> Result<Principal, Error> {
         let registry = self.registry.current();
-        let owner = owner_of(&registry, account)?;
+        let owner = owner_of(&registry, account);
         Ok(Principal {
             scopes: owner.scopes_of_login(account.app_password.is_some()),
             is_app_password: account.app_password.is_some(),
@@ -366,11 +366,9 @@ impl Login {
     }
 }
 
-/// Returns an account as the owner of a token, unless it was changed or deleted meanwhile.
-fn owner_of<'r>(registry: &'r Registry, account: &AccountPrincipal) -> Result<TokenOwner<'r>, Error> {
-    let association = account.association;
-    let owner = TokenOwner::account_with_id(registry, association, account.id);
-    // The token of a newer version would outlive a change of the password that was meant to end it.
-    let owner = owner.filter(|owner| owner.version() == account.version);
-    owner.ok_or_else(|| Error::Unauthorized("the account was changed or deleted meanwhile".to_owned()))
+/// Returns an account as the owner of a token, in the version that its login has checked.
+///
+/// The token of a newer version would outlive a change of the password that was meant to end it.
+fn owner_of<'a>(registry: &Registry, account: &'a AccountPrincipal) -> TokenOwner<'a> {
+    TokenOwner::of_account(registry, &account.checked)
 }

@@ -34,10 +34,13 @@ impl<'r> TokenOwner<'r> {
         association: AssociationId,
         id: u64,
     ) -> Option<Self> {
-        let state = registry.association_state(association)?;
-        let account: &Account = registry.account(association, id)?;
-        let may_share = !state.association().forbids_sharing;
-        Some(Self::Account { account, may_share })
+        Some(Self::of_account(registry, registry.account(association, id)?))
+    }
+
+    pub(super) fn of_account(registry: &Registry, account: &'r Account) -> Self {
+        let state = registry.association_state(account.association);
+        let may_share = state.is_some_and(|state| !state.association().forbids_sharing);
+        Self::Account { account, may_share }
     }
 
     /// Returns the owner of a token, unless the token was revoked.
@@ -222,6 +225,12 @@ pub struct Principal {
 }
 
 impl Principal {
+    /// Returns true if no root directory, rights or folders limit the user's view of the tree.
+    #[must_use]
+    pub fn has_whole_tree(&self) -> bool {
+        self.root.is_root() && self.view.is_none()
+    }
+
     /// Checks that the user has a scope. A file scope must hold on everything below the root.
     ///
     /// # Errors

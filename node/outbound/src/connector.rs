@@ -193,12 +193,8 @@ impl Connector {
         if self.uses_proxy(host) {
             return false;
         }
-        let found = self.resolve(without_brackets(host), 0).await;
-        found.is_ok_and(|found| {
-            !found
-                .iter()
-                .any(|address| self.settings.allowed.allow(address.ip()))
-        })
+        let found = self.resolve_within(host, 0, &self.settings.allowed).await;
+        found.is_ok_and(|found| found.is_empty())
     }
 
     /// Begins TLS on a connection to a host. The caller limits the time.
@@ -262,9 +258,8 @@ impl Connector {
         port: u16,
         allowed: &AllowedNetworks,
     ) -> Result<TcpStream, OutboundError> {
-        let found = self.resolve(without_brackets(host), port).await;
-        let mut found = found.map_err(|_| OutboundError::temporary("cannot resolve the name of the host"))?;
-        found.retain(|address| allowed.allow(address.ip()));
+        let found = self.resolve_within(host, port, allowed).await;
+        let found = found.map_err(|_| OutboundError::temporary("cannot resolve the name of the host"))?;
         if found.is_empty() {
             return Err(OutboundError::permanent(format!(
                 "the host has a private or special address, and the operator does not allow its network: see the \
@@ -273,6 +268,18 @@ impl Connector {
             )));
         }
         Ok(dial(&found, self.settings.connect_timeout).await?)
+    }
+
+    /// Returns those addresses of a host that are in allowed networks.
+    async fn resolve_within(
+        &self,
+        host: &str,
+        port: u16,
+        allowed: &AllowedNetworks,
+    ) -> io::Result<Vec<SocketAddr>> {
+        let mut found = self.resolve(without_brackets(host), port).await?;
+        found.retain(|address| allowed.allow(address.ip()));
+        Ok(found)
     }
 
     /// Returns the addresses of a host.

@@ -85,10 +85,7 @@ impl Api {
         let issuer = settings.issuer_of_people().to_owned();
         let subject = subject.unwrap_or_default();
         let registry = self.registrar.current();
-        let mut others = registry
-            .association_state(account.association)
-            .into_iter()
-            .flat_map(|state| state.accounts());
+        let mut others = registry.accounts_of(account.association);
         let is_same = |known: &ProviderIdentity| (&known.issuer, &known.subject) == (&issuer, &subject);
         if !subject.is_empty()
             && others

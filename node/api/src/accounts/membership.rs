@@ -54,9 +54,8 @@ impl<'a> TakenPaths<'a> {
 
     fn claim(&mut self, field: &str, path: String) -> Result<(), Error> {
         let paths = self.paths.get_or_insert_with(|| {
-            let state = self.registry.association_state(self.association);
-            let accounts = state.into_iter().flat_map(|state| state.accounts());
-            accounts
+            self.registry
+                .accounts_of(self.association)
                 .flat_map(|account| paths_of(account))
                 .map(Cow::Borrowed)
                 .collect()

@@ -209,8 +209,7 @@ impl Api {
         principal: Rc<Principal>,
     ) -> Result<(), Error> {
         let registry = self.registrar.current();
-        let association = registry.association_state(principal.association);
-        let accounts = association.into_iter().flat_map(|state| state.accounts());
+        let accounts = registry.accounts_of(principal.association);
         let mut array = JsonArray::start(self, exchange).await?;
         let party = Party::Association(principal.association);
         let mut slice = Slice::begin(party).await;

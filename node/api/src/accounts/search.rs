@@ -83,11 +83,9 @@ impl Api {
             let own = || grants.role_of(account).unwrap_or_default();
             role.as_ref().is_none_or(|role| role.eq_ignore_ascii_case(own()))
         };
-        let state = registry.association_state(principal.association);
         let mut found = Vec::new();
-        for account in state
-            .into_iter()
-            .flat_map(|state| state.accounts())
+        for account in registry
+            .accounts_of(principal.association)
             .filter(|account| id.is_none_or(|id| id == account.id) && has_role(account))
         {
             files.pace().await?;

@@ -34,9 +34,8 @@ impl Api {
             self.registrar.current(),
             exchange.files()?,
         );
-        let association = registry.association_state(principal.association);
-        let accounts = association.into_iter().flat_map(|state| state.accounts());
-        let accounts = accounts
+        let accounts = registry
+            .accounts_of(principal.association)
             .filter(|account| Some(account.id) > after && shown_root(&principal, &account.chroot).is_some());
         let items = accounts.map(|account| UsageJson {
             id: account.id,

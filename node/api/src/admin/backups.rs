@@ -4,10 +4,9 @@ use std::collections::BTreeSet;
 
 use filegrid_backups::BackupStatus;
 use filegrid_base::error::Error;
-use filegrid_common::registry::{NO_NODE, Registry, ResourceKind};
+use filegrid_common::registry::{NO_NODE, Registry};
 use filegrid_http::exchange::Exchange;
 use filegrid_http::relay::NodeQuery;
-use filegrid_tree::AssociationId;
 use serde::Serialize;
 use uuid::Uuid;
 
@@ -113,11 +112,7 @@ impl Admin {
         if self.cluster.node() != NO_NODE {
             replies.push((self.cluster.node(), Some(own)));
         }
-        let protecting: Vec<_> = registry
-            .resources_of(AssociationId::NIL, ResourceKind::Target)
-            .filter(|target| target.enabled && target.protects())
-            .map(|target| target.id)
-            .collect();
+        let protecting: Vec<_> = registry.protecting_targets().map(|target| target.id).collect();
         self.json_of(exchange, &BackupsJson::new(replies, &protecting))
             .await
     }

@@ -105,17 +105,13 @@ impl Directories<'_> {
         let provider = &directory.resource;
         let mut fault = self.client.check_groups(Arc::clone(&directory)).await?;
         let registry = self.registrar.current();
-        let state = registry.association_state(provider.association);
-        let known = state
-            .into_iter()
-            .flat_map(|state| state.accounts())
-            .filter_map(|account| {
-                let person = account.logins.identity.as_deref()?;
-                (person.provider == provider.id && !person.subject.is_empty()).then(|| Known {
-                    id: account.id,
-                    subject: person.subject.clone(),
-                })
-            });
+        let known = registry.accounts_of(provider.association).filter_map(|account| {
+            let person = account.logins.identity.as_deref()?;
+            (person.provider == provider.id && !person.subject.is_empty()).then(|| Known {
+                id: account.id,
+                subject: person.subject.clone(),
+            })
+        });
         let look_up = async |batch: Vec<Known>| {
             let subjects = batch.iter().map(|known| known.subject.clone()).collect();
             let found = self.client.look_up(Arc::clone(&directory), subjects).await;

@@ -121,8 +121,7 @@ impl<'a> People<'a> {
     }
 
     fn accounts(&self) -> impl Iterator<Item = &Arc<Account>> {
-        let state = self.registry.association_state(self.provider.association);
-        state.into_iter().flat_map(|state| state.accounts())
+        self.registry.accounts_of(self.provider.association)
     }
 
     /// Returns the accounts of all providers, each with its person.

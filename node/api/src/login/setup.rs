@@ -7,7 +7,7 @@ use filegrid_auth::{FIRST_ASSOCIATION, RegistryWriter, Scopes};
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::error_code::ErrorCode;
-use filegrid_common::registry::{Account, AssociationChange, Author, Registry, RegistryCommand};
+use filegrid_common::registry::{AssociationChange, Author, Registry, RegistryCommand};
 use filegrid_http::exchange::Exchange;
 use filegrid_tree::AssociationId;
 use serde::{Deserialize, Serialize};
@@ -59,7 +59,7 @@ pub fn setup_url(
 ) -> Result<String, Error> {
     let registry = registrar.current();
     let state = find_association(&registry, association)?;
-    if let Some(account) = state.accounts().find(|account| is_manager(account)) {
+    if let Some(account) = state.accounts().find(|account| account.is_manager()) {
         return Err(Error::Conflict(format!(
             "the association already has the administrator {:?}; give that account a new password, or create another \
              account with the role administrator",
@@ -78,10 +78,6 @@ pub fn setup_url(
     Ok(format!("{url}/#setup={token}"))
 }
 
-fn is_manager(account: &Account) -> bool {
-    account.logins.scopes != Scopes::default()
-}
-
 impl Setup {
     fn is_open(&self, registry: &Registry) -> bool {
         let Some(state) = registry.association_state(self.association) else {
@@ -90,7 +86,7 @@ impl Setup {
         let newer_ids = self.next_account.max(1)..state.association().next_account;
         let is_untouched = |id| (registry.account(self.association, id)).is_some_and(|one| one.version == 1);
         clock::now_ms() < self.expires_at
-            && !state.accounts().any(|account| is_manager(account))
+            && !state.accounts().any(|account| account.is_manager())
             && newer_ids.into_iter().all(is_untouched)
     }
 }
@@ -167,11 +163,8 @@ impl Api {
         .await?;
         // Of two simultaneous requests, the registry has ordered one first.
         let registry = self.registrar.current();
-        let mut accounts = registry
-            .association_state(association)
-            .into_iter()
-            .flat_map(|state| state.accounts());
-        if accounts.any(|account| account.id < id && is_manager(account)) {
+        let mut accounts = registry.accounts_of(association);
+        if accounts.any(|account| account.id < id && account.is_manager()) {
             self.registrar
                 .submit(RegistryCommand::DeleteAccount { association, id })
                 .await?;

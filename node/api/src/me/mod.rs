@@ -9,8 +9,7 @@ use std::sync::Arc;
 use filegrid_auth::{Principal, Scope, Scopes, keys_valid_until};
 use filegrid_base::error::Error;
 use filegrid_common::registry::{
-    Access, Account, AccountChange, Edit, LoginChange, Registry, RegistryCommand, ResourceKind, Row,
-    RowChange, SshKey,
+    Access, Account, AccountChange, Edit, LoginChange, Registry, RegistryCommand, Row, RowChange, SshKey,
 };
 use filegrid_http::exchange::Exchange;
 use filegrid_tree::AssociationId;
@@ -22,7 +21,6 @@ use crate::accounts::invitations::own_password_length;
 use crate::accounts::request::{check_length, check_password, edit_of_keys};
 use crate::accounts::{CallerGuards, FileRightsJson};
 use crate::connection::ConnectionJson;
-use crate::control::require_whole_tree;
 use crate::login::{require_tls, session};
 use crate::request::body;
 use crate::resources::BrandSettings;
@@ -170,21 +168,12 @@ impl Api {
     }
 
     fn describe_installation(&self, registry: &Registry, principal: &Principal) -> Option<InstallationJson> {
-        principal.require(Scope::AccountCreate).ok()?;
-        require_whole_tree(principal, "").ok()?;
-        let mut targets = registry.resources_of(AssociationId::NIL, ResourceKind::Target);
-        registry
-            .associations()
-            .nth(1)
-            .is_none()
-            .then(|| InstallationJson {
-                console_url: self
-                    .settings
-                    .ports
-                    .get()
-                    .and_then(|ports| ports.console_url.clone()),
-                has_backup: targets.any(|target| target.enabled && target.protects()),
-            })
+        let is_administrator = principal.require(Scope::AccountCreate).is_ok() && principal.has_whole_tree();
+        let ports = self.settings.ports.get();
+        (is_administrator && registry.associations().len() == 1).then(|| InstallationJson {
+            console_url: ports.and_then(|ports| ports.console_url.clone()),
+            has_backup: registry.protecting_targets().next().is_some(),
+        })
     }
 
     async fn update_me(&self, exchange: &mut Exchange, principal: Rc<Principal>) -> Result<(), Error> {

@@ -552,15 +552,21 @@ impl<'a> ResourceAccess<'a> {
                 let may_see = |user: &Principal| user.sees(&Job::Resource(target).object());
                 target.association.is_nil() || self.principal.is_none_or(may_see)
             });
-            let reason = match target {
-                None => "does not exist",
+            let fault = match target {
+                None => format!("target: the target {id} does not exist"),
                 // Users who see only the target could send files of directories above to an address of theirs.
                 Some(target) if !is_inside(&resource.root, &target.root) => {
-                    "is for a smaller directory; create another one"
+                    let is_key = target.kind == ResourceKind::Key;
+                    let subject = if is_key {
+                        "steps: the key"
+                    } else {
+                        "target: the target"
+                    };
+                    format!("{subject} {id} is for a smaller directory; create another one")
                 }
                 Some(_) => continue,
             };
-            return Err(Error::BadRequest(format!("target: the target {id} {reason}")));
+            return Err(Error::BadRequest(fault));
         }
         Ok(())
     }

@@ -208,11 +208,7 @@ impl Api {
         let grants = Grants::of(&planned, association)?;
         let mut changed_accounts = 0;
         let mut slice = Slice::first();
-        for account in planned
-            .association_state(association)
-            .into_iter()
-            .flat_map(|state| state.accounts())
-        {
+        for account in planned.accounts_of(association) {
             slice.renew(Party::Association(association)).await;
             if account.role() == Some(&role.name) {
                 let checked = self.check_member(caller, &mut taken, &stored, account);
@@ -236,8 +232,10 @@ impl Api {
         role: &Role,
         account: &Account,
     ) -> Result<bool, Error> {
-        let (Some(membership), Some(mut change)) = (&account.logins.membership, role.correction(account)?)
-        else {
+        let Some(membership) = &account.logins.membership else {
+            return Ok(false);
+        };
+        let Some(mut change) = role.correction(account)? else {
             return Ok(false);
         };
         taken.claim_folders(role, membership, Some(account))?;

@@ -71,11 +71,7 @@ async fn describe(
     let grants = Grants::of(registry, association)?;
     let mut counts = HashMap::<&str, usize>::new();
     let mut slice = Slice::first();
-    for account in registry
-        .association_state(association)
-        .into_iter()
-        .flat_map(|state| state.accounts())
-    {
+    for account in registry.accounts_of(association) {
         slice.renew(Party::Association(association)).await;
         if let Some(role) = grants
             .role_of(account)

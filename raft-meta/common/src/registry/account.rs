@@ -143,6 +143,12 @@ pub struct Account {
 }
 
 impl Account {
+    /// Returns true if the account has a scope beyond files, such as that for creating accounts.
+    #[must_use]
+    pub fn is_manager(&self) -> bool {
+        self.logins.scopes != Scopes::default()
+    }
+
     /// Returns the text for `{name}` in the rules of the account's provider.
     #[must_use]
     pub fn directory_name(&self) -> &str {

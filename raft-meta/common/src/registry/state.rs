@@ -171,6 +171,12 @@ impl Registry {
         self.association_state(association)?.accounts.get(&id)
     }
 
+    /// Returns the accounts of an association, sorted by ID.
+    pub fn accounts_of(&self, association: AssociationId) -> impl Iterator<Item = &Arc<Account>> {
+        let state = self.association_state(association);
+        state.into_iter().flat_map(AssociationState::accounts)
+    }
+
     /// Returns a webhook.
     #[must_use]
     pub fn webhook(&self, association: AssociationId, id: Uuid) -> Option<&Arc<Webhook>> {
@@ -194,6 +200,12 @@ impl Registry {
         let own = self.resource(association, id);
         own.or_else(|| self.operator_resources.get(&id))
             .filter(|resource| resource.is_usable_by(association))
+    }
+
+    /// Returns the enabled targets that protect the installation.
+    pub fn protecting_targets(&self) -> impl Iterator<Item = &Arc<Resource>> {
+        let targets = self.resources_of(AssociationId::NIL, ResourceKind::Target);
+        targets.filter(|target| target.enabled && target.protects())
     }
 
     /// Returns the targets that an association may use: its own, then those of the operator.

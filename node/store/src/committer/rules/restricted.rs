@@ -22,7 +22,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use filegrid_common::cluster_version::Level;
-use filegrid_common::registry::{Account, AccountView, AssociationState, Registry};
+use filegrid_common::registry::{Account, AccountView, AssociationState, Registry, Rights};
 use filegrid_tree::{
     AssociationId, CHANGE_MAX_BYTES, Change, Command, DirId, Id, Op, PurgedEntry, ROOTS, Row, RowRef,
     TreeError, TreePath, View, keys, root_name,
@@ -215,15 +215,8 @@ pub fn find_opened(
             continue;
         };
         let path = TreePath::from_walk(&names.join("/")).join(&TreePath::from_walk(file));
-        let allowed = new
-            .rights_at(restricted.as_str())
-            .or(old.rights_at(path.as_str()));
-        if let Some(right) = new
-            .rights_at(path.as_str())
-            .iter()
-            .find(|right| !allowed.has(*right))
-        {
-            return Ok(Some((restricted.clone(), path, right.name())));
+        if let Some(right) = gained_right(new, restricted, old.rights_at(path.as_str()), &path) {
+            return Ok(Some((restricted.clone(), path, right)));
         }
     }
     Ok(None)
@@ -258,6 +251,22 @@ struct Carried {
     to: TreePath,
 }
 
+/// Returns the name of a right at a path that was granted neither `before` nor by the restriction.
+///
+/// A directory may always return to the rights that its restriction grants.
+fn gained_right(
+    view: &AccountView,
+    restricted: &TreePath,
+    before: Rights,
+    path: &TreePath,
+) -> Option<&'static str> {
+    let allowed = view.rights_at(restricted.as_str()).or(before);
+    let mut rights = view.rights_at(path.as_str()).iter();
+    rights
+        .find(|right| !allowed.has(*right))
+        .map(|right| right.name())
+}
+
 impl Carried {
     fn check(
         &self,
@@ -276,24 +285,13 @@ impl Carried {
                 let Some(restricted) = present_path(&view, restricted) else {
                     continue;
                 };
-                // The directory may always return to the rights that the restriction grants.
-                let allowed = view
-                    .rights_at(restricted.as_str())
-                    .or(view.rights_at(from.as_str()));
-                let gained = view
-                    .rights_at(to.as_str())
-                    .iter()
-                    .find(|right| !allowed.has(*right));
-                if let Some(right) = gained {
+                if let Some(right) = gained_right(&view, restricted, view.rights_at(from.as_str()), &to) {
                     let account = if mover.may_know(account) {
                         format!("the account {}", account.username)
                     } else {
                         "an account".to_owned()
                     };
-                    return Err(StoreError::Restricted {
-                        account,
-                        right: right.name(),
-                    });
+                    return Err(StoreError::Restricted { account, right });
                 }
             }
         }
