@@ -112,6 +112,16 @@ async function cancelFlow(admin, port) {
   await admin.soon(admin.sees("There are no targets yet."));
 }
 
+/** A source that stays would block the next upload of its name, also in a folder above the partners' roots. */
+async function proposesToMoveSources(admin) {
+  await goTo(admin.page, "Flows");
+  await press(admin.page, "New flow");
+  await admin.fill({ "From folder": "/partners" });
+  assert.match(await admin.dialog.getByLabel("Afterwards").inputValue(), /^Move/);
+  assert.equal(await admin.dialog.getByLabel("Move it to").inputValue(), "/done/partners");
+  await press(admin.dialog, "Cancel");
+}
+
 async function createFlow(admin, bank, port) {
   const keys = await bank.tokenWith("key.manage");
   const { publicKey } = await bank.post("/keys", { name: "Bank", generate: "curve25519" }, keys);
@@ -154,6 +164,7 @@ await withBrowser(async (browser) => {
   assert(isSuccess, output);
 
   await warnsOfPrivateTarget(admin);
+  await proposesToMoveSources(admin);
   await cancelFlow(admin, target.port);
   const bank = await Customer.create(browser);
   await createFlow(admin, bank, (await send("GET", `${url}/me`, bank.token)).connection.sftpPort);

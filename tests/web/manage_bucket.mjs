@@ -81,4 +81,13 @@ export async function storeInBucket(admin) {
   await press(admin.dialog, "Create");
   await admin.answer("Save this change?", "Save");
   await admin.soon(admin.sees("Cached on this server"));
+
+  const requests = [];
+  page.on("request", (request) => request.url().endsWith("/mirrors") && requests.push(request));
+  await page.goto(`${url}/#/`);
+  await row(page, "in").waitFor();
+  const count = requests.length;
+  await page.goto(`${url}/#/in`);
+  await row(page, "more").getByRole("gridcell", { name: "In a bucket" }).waitFor();
+  assert.equal(requests.length, count);
 }

@@ -34,6 +34,16 @@ function readOrder() {
   return { field: SORTED_FIELDS.includes(field) ? field : "name", isDescending: direction === "descending" };
 }
 
+/**
+ * Returns the paths of the directories that are stored in a bucket, as far as the user may know them.
+ * @returns {Promise<Set<string>>}
+ */
+export async function readBucketPaths() {
+  const page = can("mirror.manage") ? await call("GET", "/mirrors").catch(() => null) : null;
+  const stored = (page?.items ?? []).filter(({ mode }) => mode === "bucket");
+  return new Set(stored.map(({ root, path }) => `${root}/${path}`.replace(/\/+/g, "/")));
+}
+
 export class FilesView {
   /** User whose files the view shows. */
   #owner = session.me.id;
@@ -42,7 +52,9 @@ export class FilesView {
   #bucketPaths = new Set();
 
   /** `openNavigation` is the button that opens the navigation on small screens. */
-  constructor(directory, openNavigation) {
+  constructor(directory, openNavigation, buckets) {
+    /** Result of `readBucketPaths`. */
+    this.buckets = buckets;
     this.directory = directory;
     this.listing = new Listing(directory, readOrder());
     this.actions = new FileActions(this.listing, (name) => {
@@ -88,7 +100,7 @@ export class FilesView {
     if (signal.aborted || (await this.#leaveIfFile())) return;
     if (listing.state === "ready") announce(t("folderOpened", { name: this.#title(), count: listing.total }));
     watchDirectory(this.directory, (changes) => listing.update(changes), signal);
-    if (can("mirror.manage")) this.#markBuckets().catch(() => {});
+    this.#markBuckets();
     // The link that has opened the directory is gone. No row gets the focus, or a held key would open it too.
     if (document.activeElement === document.body) this.grid.root.focus({ preventScroll: true });
     if (position) await this.#returnTo(position).catch(() => {});
@@ -96,10 +108,8 @@ export class FilesView {
   }
 
   async #markBuckets() {
-    const { items } = await call("GET", "/mirrors");
-    const stored = items.filter(({ mode }) => mode === "bucket");
-    this.#bucketPaths = new Set(stored.map(({ root, path }) => `${root}/${path}`.replace(/\/+/g, "/")));
-    if (stored.length > 0) this.grid.rows.refresh();
+    this.#bucketPaths = await this.buckets;
+    if (this.#bucketPaths.size > 0) this.grid.rows.refresh();
   }
 
   /** Opens the file, and returns true, if the address names a file as the directory. A file lists itself. */

@@ -4,7 +4,7 @@ import { can, connection, logOut, refreshSession, session } from "/web/api.js";
 import { openFeed } from "./change_feed.js";
 import { element, meter } from "/web/dom.js";
 import { readSpace } from "./file_requests.js";
-import { FilesView } from "./files_view.js";
+import { FilesView, readBucketPaths } from "./files_view.js";
 import { formatSize, visibleName } from "/web/format.js";
 import { Navigation, canManage } from "/web/navigation.js";
 import { nameOf, readAddress } from "/web/paths.js";
@@ -24,7 +24,11 @@ const SPACE_AFTER_UPLOAD_MS = 1000;
 const VIEWS = {
   files: {
     icon: "folderOutline",
-    load: async () => (opener, address) => new FilesView(address.directory, opener),
+    load: async () => {
+      // Mirrors are edited in other views, so a change of the directory needs no new request.
+      const buckets = view instanceof FilesView ? view.buckets : readBucketPaths();
+      return (opener, address) => new FilesView(address.directory, opener, buckets);
+    },
   },
   search: {
     icon: "search",

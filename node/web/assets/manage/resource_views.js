@@ -40,7 +40,7 @@ function listOf(at, buttonClass, query) {
   };
   const table = new Table({
     label: resource.say("title"),
-    read: (pageCount, search) => at.list(pageCount, search),
+    read: (pageCount, search) => at.list(pageCount, search).finally(() => adder && (adder.disabled = false)),
     isSearched: site.isSearched,
     emptyText: resource.say("empty"),
     nameOf: (item) => at.nameOf(item),
@@ -87,11 +87,8 @@ function listOf(at, buttonClass, query) {
   /** @param {Item} [proposed] */
   const addVariant = (proposed) => add(proposed, new Collection({ ...resource, ...variant }, site));
   const variantAdder = adder && variant && button("plus", variant.say("open"), () => at.run(addVariant));
-  if (adder && resource.hasStableRelated) {
-    adder.disabled = true;
-    // The list reports a failure, and the form tries again.
-    Promise.allSettled([at.readRelated()]).then(() => (adder.disabled = false));
-  }
+  // Its form offers the related items that the list reads.
+  if (adder) adder.disabled = resource.hasStableRelated === true;
   const action = adder && resource.importer?.(at);
   const importer = action && button(action.icon, action.label, () => at.run(action.run));
   return { table, tools: [filter, variantAdder, importer, adder], selection, add, addVariant };
