@@ -7,6 +7,8 @@ use filegrid_test_s3::{Request, Store, refuse, serve_connection};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use super::requests::pause;
+
 /// Returns true if the bucket must refuse a writing request with this key and body.
 type Refusal = fn(&str, &[u8]) -> bool;
 
@@ -44,6 +46,8 @@ pub(crate) struct Bucket {
     /// Writing requests with their bodies, including refused ones.
     writes: Mutex<Vec<(Request, Vec<u8>)>>,
     refusal: Mutex<Refusal>,
+    /// Key of an object whose requests wait until this is emptied.
+    pub(crate) withheld: Mutex<Option<String>>,
     _directory: TempDir,
 }
 
@@ -59,6 +63,7 @@ impl Bucket {
             address: listener.local_addr().unwrap(),
             writes: Mutex::default(),
             refusal: Mutex::new(|_, _| false),
+            withheld: Mutex::default(),
             _directory: directory,
         });
         let served = Arc::downgrade(&bucket);
@@ -76,6 +81,9 @@ impl Bucket {
     }
 
     fn respond(&self, request: &Request, body: &[u8]) -> std::io::Result<Vec<u8>> {
+        while self.withheld.lock().unwrap().as_ref() == Some(&request.key) {
+            pause(1);
+        }
         if !matches!(request.method.as_str(), "GET" | "HEAD") {
             self.writes.lock().unwrap().push((request.clone(), body.to_vec()));
             // The rule may delay a request, which must not delay the others.

@@ -44,6 +44,17 @@ impl RecoveryKit {
         }
     }
 
+    /// Returns `filegrid restore` without a bucket. Its temporary files go to `scratch`.
+    pub(crate) fn command_in(&self, directory: &Path, scratch: &Path) -> Command {
+        atomic_file::create(&directory.join("key"), &self.secrets_key).unwrap();
+        let mut command = Command::new(program());
+        command.current_dir(directory).env("TMPDIR", scratch);
+        command.envs([("FILEGRID_LOG_SEGMENT_MIB", "8"), ("FILEGRID_LOW_WATER_MIB", "1")]);
+        command.env("FILEGRID_TARGET_NETWORKS", "127.0.0.1");
+        command.args(["restore", "--data=data", "--secrets-key=key"]);
+        command
+    }
+
     /// Runs `filegrid restore` in a new directory.
     pub(crate) fn restore(&self, options: &[&str]) -> Restored {
         self.restore_by(options, |_| {})
@@ -52,14 +63,7 @@ impl RecoveryKit {
     /// Works like [`Self::restore`] with a changed command.
     pub(crate) fn restore_by(&self, options: &[&str], change: impl FnOnce(&mut Command)) -> Restored {
         let (directory, scratch) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        atomic_file::create(&directory.path().join("key"), &self.secrets_key).unwrap();
-        let mut command = Command::new(program());
-        command
-            .current_dir(directory.path())
-            .env("TMPDIR", scratch.path());
-        command.envs([("FILEGRID_LOG_SEGMENT_MIB", "8"), ("FILEGRID_LOW_WATER_MIB", "1")]);
-        command.env("FILEGRID_TARGET_NETWORKS", "127.0.0.1");
-        command.args(["restore", "--data=data", "--secrets-key=key"]);
+        let mut command = self.command_in(directory.path(), scratch.path());
         change(&mut command);
         let output = run(command.args(self.bucket.restore_options()).args(options));
         assert_eq!(

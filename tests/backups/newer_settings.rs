@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::bucket::{Bucket, Saved};
 use super::kit::{RecoveryKit, SETTINGS};
-use super::requests::{assert_present, create, get, protect, put, send, wait_until_saved};
+use super::requests::{assert_present, create, get, moment, protect, put, send, wait_until_saved};
 
 fn protected_node() -> (Server, Arc<Bucket>) {
     let settings = [SETTINGS[0], ("webhook_networks", "127.0.0.1")];
@@ -98,6 +98,36 @@ fn the_mirror_of_a_changed_target_stops() {
         send(node, "PATCH", &target, &json!({"name": "changed"}));
     });
     assert!(!is_enabled(&node, &mirror) && is_enabled(&node, &target));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_provider_stops_unless_the_roles_are_those_of_the_files() {
+    let (node, bucket) = protected_node();
+    let fields = json!({
+        "name": "Company", "kind": "oidc", "issuer": "https://id.invalid", "clientId": "files", "clientSecret": "a",
+        "rules": [{"group": "*", "role": "colleague", "chroot": "/"}],
+    });
+    let provider = add(&node, "/providers", &fields);
+    let edit = |node: &Server, rights: &[&str]| {
+        let folders = json!({"folders": [{"name": "videos", "rights": rights}]});
+        send(node, "PATCH", "/roles/colleague", &folders);
+    };
+    wait_until_saved(&node);
+    let open = moment();
+    edit(&node, &[]);
+    wait_until_saved(&node);
+
+    // In both restores, a person's first login would read files that the role has closed.
+    let kit = RecoveryKit::new(&node, &bucket);
+    let past = kit.start(kit.restore(&["--at", &open]), &["--passive"]);
+    assert!(!is_enabled(&past, &provider));
+    let node = restore_after(node, &bucket, |node| {
+        node.call("/api/delete", json!({"Filelist": ["/videos/legal/a"]}));
+        edit(node, &["list", "download"]);
+    });
+    assert!(!is_enabled(&node, &provider));
+    send(&node, "PATCH", &provider, &json!({"enabled": true}));
 }
 
 #[test]

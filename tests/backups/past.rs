@@ -4,15 +4,16 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt as _, symlink};
 
 use filegrid_harness::ftp::{Ftp, PASSWORD};
-use filegrid_harness::{Server, poll, poll_eq};
+use filegrid_harness::process::{Running, spawn};
+use filegrid_harness::{Patience, Server, poll, poll_eq};
 use serde_json::{Value, json};
 
 use super::bucket::Bucket;
 use super::kit::{RecoveryKit, SETTINGS};
 use super::protection::{ctl, target_id};
 use super::requests::{
-    assert_present, create, create_tenant, download, entries, get, items, lost, moment, protect, put, send,
-    wait_until_mirrored, wait_until_saved,
+    assert_present, create, create_tenant, download, entries, get, items, lost, moment, protect, put, rename,
+    send, wait_until_mirrored, wait_until_saved,
 };
 
 #[test]
@@ -73,7 +74,7 @@ fn a_server_of_the_past_undoes_nothing_and_revives_no_password() {
     let mirrored = Bucket::start();
     let node = Server::start_with(&SETTINGS);
     put(&node, &["/ledger", "/deleted"]);
-    for name in ["anna", "bob"] {
+    for name in ["anna", "bob", "carl", "dora"] {
         node.add_account(name, PASSWORD, "/", "RW");
     }
     let target = create(&node, "/targets", &mirrored.target());
@@ -96,11 +97,18 @@ fn a_server_of_the_past_undoes_nothing_and_revives_no_password() {
     put(&node, &["/later"]);
     node.call("/api/delete", json!({"Filelist": ["/deleted"]}));
     node.empty_bin();
+    node.delete_account(4);
     send(
         &node,
         "PATCH",
         "/ftpaccounts",
         &json!({"Id": 2, "Password": "another long password"}),
+    );
+    send(
+        &node,
+        "PATCH",
+        "/ftpaccounts",
+        &json!({"Id": 3, "AccessRights": "RO"}),
     );
     wait_until_mirrored(&node);
     wait_until_saved(&node);
@@ -116,13 +124,21 @@ fn a_server_of_the_past_undoes_nothing_and_revives_no_password() {
             refused.text()
         );
     }
-    assert!(kit.restore(&["--check", "--at", &before]).output.status.success());
+    let refusal = kit.restore(&["--at", "2020-01-01"]).text();
+    let range = refusal.split_once("keeps the times from ").unwrap().1;
+    let oldest = range.split_once(" until now").unwrap().0;
+    for time in [oldest, &before] {
+        let checked = kit.restore(&["--check", "--at", time]);
+        assert!(checked.output.status.success(), "{}", checked.text());
+    }
     let restored = kit.restore(&["--at", &before]);
     let text = restored.text();
     assert!(
         text.contains("Returning to 20") && text.contains("Disabled the account \"bob\""),
         "{text}"
     );
+    assert!(text.contains("but not their credentials: \"carl\".\n"), "{text}");
+    assert!(text.contains("\"dora\", which was deleted"), "{text}");
     assert!(
         text.contains("begins disabled") && text.contains("filegrid operator-token"),
         "{text}"
@@ -143,6 +159,47 @@ fn a_server_of_the_past_undoes_nothing_and_revives_no_password() {
     poll_eq!(items(&node, &format!("{}/conflicts", jobs[0])).len(), 2);
     assert_eq!(mirrored.store.content("ledger").unwrap(), b"garbage");
     assert_present(&node, &["/ledger"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_file_that_was_unsent_then_is_named_before_it_may_arrive_twice() {
+    let bucket = Bucket::start();
+    let mailbox = Bucket::start();
+    let node = Server::start_with(&SETTINGS);
+    put(&node, &["/in/sent"]);
+    let target = create(&node, "/targets", &mailbox.target());
+    let fields = json!({"target": target, "path": "/in", "mode": "bucket"});
+    let mirror = format!("/mirrors/{}", create(&node, "/mirrors", &fields));
+    wait_until_mirrored(&node);
+    put(&node, &["/payment"]);
+    protect(&node, &bucket);
+    let targets = get(&node, "/admin/backups")["targets"].take();
+    assert!(!targets.to_string().contains(r#""name":"""#), "{targets}");
+    send(&node, "PATCH", &mirror, &json!({"enabled": false}));
+    rename(&node, "/payment", "/in/payment");
+    wait_until_saved(&node);
+    let unsent = moment();
+    send(&node, "PATCH", &mirror, &json!({"enabled": true}));
+    wait_until_mirrored(&node);
+    mailbox.store.remove("payment").unwrap();
+    let kit = RecoveryKit::new(&node, &bucket);
+    drop(node);
+
+    let restored = kit.restore(&["--at", &unsent]);
+    let text = restored.text();
+    assert!(
+        text.contains("may arrive twice: 1\n    \"/in/payment\"\n"),
+        "{text}"
+    );
+    let node = kit.start(restored, &[]);
+    poll_eq!(get(&node, &mirror)["enabled"], false);
+    send(&node, "PATCH", &mirror, &json!({"enabled": true}));
+    // A restored server changes no object for a minute.
+    Patience::CLUSTER.poll(|| mailbox.store.content("payment").ok_or("the file is not sent"));
+    let reports = || items(&node, "/history?types=transfer.failed");
+    poll_eq!(reports().len(), 1);
+    assert_eq!(reports()[0]["data"]["code"], "repeated");
 }
 
 #[test]
@@ -260,4 +317,87 @@ fn an_export_overwrites_nothing_and_lists_what_it_cannot_return() {
             .contains("has no \"/nothing\"")
     );
     assert_eq!(bucket.writes(), writes);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_repeated_export_removes_the_parts_of_a_killed_one() {
+    let bucket = Bucket::start();
+    let node = Server::start();
+    put(&node, &["/ledger"]);
+    protect(&node, &bucket);
+    let kit = RecoveryKit::new(&node, &bucket);
+    drop(node);
+    let [home, out] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let names = || {
+        Vec::from_iter(
+            out.path()
+                .read_dir()
+                .unwrap()
+                .map(|entry| entry.unwrap().file_name()),
+        )
+    };
+
+    *bucket.withheld.lock().unwrap() = bucket.uploads_of("/ledger").pop();
+    let mut command = kit.command_in(home.path(), home.path());
+    command
+        .args(bucket.restore_options())
+        .arg("--export")
+        .arg(out.path());
+    let export = Running(spawn(&mut command));
+    poll(|| {
+        names()
+            .iter()
+            .any(|name| name.to_string_lossy().ends_with(".part"))
+    });
+    drop(export);
+    *bucket.withheld.lock().unwrap() = None;
+    kit.export(out.path(), &[], 0);
+    assert_eq!(names(), ["ledger"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_restore_finishes_the_edit_of_a_role() {
+    let bucket = Bucket::start();
+    let mut node = Server::start();
+    node.allow_log("backup");
+    for part in 0..4 {
+        let rows: String = (0..750).map(|number| format!("\np{part}-{number}")).collect();
+        let route = "/ftpaccounts/import?role=colleague";
+        let imported = node.request(
+            &node.token,
+            "POST",
+            route,
+            &[],
+            format!("username{rows}").as_bytes(),
+        );
+        assert_eq!(imported.status, 200);
+    }
+    protect(&node, &bucket);
+    let kit = RecoveryKit::new(&node, &bucket);
+    let rounds_count = bucket.registry_rounds();
+    let edit = json!({"accessRights": "RO", "maxFiles": 5}).to_string();
+    let head = format!(
+        "Host: a\r\nAuthorization: Bearer {}\r\nContent-Length: {}",
+        node.token,
+        edit.len()
+    );
+    let mut connection = node.connect();
+    connection.send(format!("PATCH /roles/colleague HTTP/1.1\r\n{head}\r\n\r\n{edit}").as_bytes());
+    // The first round after the role has changed comes in the middle of the edit, or just after it.
+    poll(|| bucket.registry_rounds() > rounds_count);
+    drop(node);
+
+    let node = kit.recover();
+    let role = get(&node, "/roles/colleague");
+    let values_of = |item: &Value| json!([item["accessRights"], item["maxFiles"]]);
+    poll(|| {
+        let accounts = get(&node, "/ftpaccounts");
+        let values: Vec<_> = accounts.as_array().unwrap().iter().map(values_of).collect();
+        assert_eq!(values.len(), 3000);
+        let versions = [json!(["RW", null]), json!(["RO", 5])];
+        assert_eq!(values.iter().find(|one| !versions.contains(one)), None);
+        values.iter().all(|one| *one == values_of(&role))
+    });
 }

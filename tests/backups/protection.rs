@@ -16,15 +16,7 @@ const CREDENTIALS: [(&str, &str); 2] = [("AWS_ACCESS_KEY_ID", "id"), ("AWS_SECRE
 /// Runs `filegridctl`, asserts its exit code, and returns what it has printed.
 #[track_caller]
 pub(super) fn ctl(node: &Server, arguments: &[&str], code: i32) -> String {
-    let mut command = Command::new(built_programs::directory().join("filegridctl"));
-    command.env_clear().envs(CREDENTIALS);
-    command.env(
-        "FILEGRIDCTL_ADMIN",
-        format!("127.0.0.1:{}", node.port_of("admin")),
-    );
-    let output = run(command
-        .env("FILEGRIDCTL_OPERATOR_TOKEN", node.operator_token())
-        .args(arguments));
+    let output = run(node.operator_command().envs(CREDENTIALS).args(arguments));
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     assert_eq!(output.status.code(), Some(code), "{text}");
     text
@@ -56,6 +48,8 @@ fn one_command_protects_and_prints_a_restore_command_that_works() {
     bucket.refuse(|_, _| false);
     let text = protect(0);
     assert!(text.contains("secrets key"), "{text}");
+    // Nobody must act while the first backup is on its way.
+    ctl(&node, &["status"], 0);
     assert_eq!(protect(0), text);
     assert_eq!(items(&node, "/admin/targets").len(), 1);
     wait_until_saved(&node);
@@ -92,7 +86,13 @@ fn protection_survives_other_changes_and_ends_visibly() {
         ("PATCH", json!({"protects": false})),
         ("DELETE", Value::Null),
     ] {
-        ctl(&node, &["protect", &id], 0);
+        send(
+            &node,
+            "POST",
+            &format!("/admin/backups/protect?target={id}"),
+            &json!({}),
+        );
+        assert_eq!(get(&node, "/admin/backups")["targets"][0]["protects"], true);
         wait_for_text(&node, "/admin/backups", r#""isProtected":true"#);
         send(&node, method, &route, &body);
         assert_eq!(get(&node, "/admin/backups")["isProtected"], false);

@@ -9,6 +9,9 @@ use filegrid_meta::backup;
 use filegrid_tree::AssociationId;
 use serde_json::{Value, json};
 
+use crate::backups::bucket::{Bucket, Saved};
+use crate::backups::kit::SETTINGS;
+use crate::backups::requests::{get, items, protect, send};
 use crate::cluster::member::{Member, event_of, tree_with};
 use crate::cluster::operator::{PATIENCE, WAIT_S};
 
@@ -294,4 +297,48 @@ impl Member {
         let members = BTreeMap::from([(1, self.address().to_string())]);
         backup::restore(file, self.data(), &members).unwrap();
     }
+}
+
+#[test]
+#[ignore = "slow"]
+fn restored_members_with_fewer_days_keep_the_past_of_the_bucket() {
+    let bucket = Bucket::start();
+    let mut member = Member::started();
+    let mut node = member.node(&SETTINGS);
+    for text in [
+        "metadata cluster unreachable",
+        "metadata cluster was restored",
+        "the registry has gone back in time",
+    ] {
+        node.allow_log(text);
+    }
+    protect(&node, &bucket);
+    let id = items(&node, "/admin/targets")[0]["id"].take();
+    let route = format!("/admin/targets/{}", id.as_str().unwrap());
+    send(&node, "PATCH", &route, &json!({"keepDays": 0}));
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("backup");
+    member.wait(member.operator().backup(&file));
+    send(&node, "PATCH", &route, &json!({"keepDays": 14}));
+    node.put("/ledger", b"1");
+    node.wait_until_saved();
+    let saved = || [Saved::Files, Saved::Registry].map(|kind| bucket.saved_keys(kind).pop().unwrap());
+    let past = saved();
+
+    member.stop();
+    member.delete_data();
+    member.restore(&file);
+    member.start();
+    poll_eq!(get(&node, &route)["keepDays"], Value::Null);
+    // Each start begins a series, and would remove all but the previous one.
+    for _ in 0..2 {
+        node.stop_and_restart();
+        node.wait_until_saved();
+    }
+    assert!(past.iter().all(|key| bucket.store.content(key).is_some()));
+    assert!(
+        get(&node, "/admin/status")
+            .to_string()
+            .contains("the days of backups")
+    );
 }

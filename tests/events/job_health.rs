@@ -1,10 +1,8 @@
 //! A job that stays stuck causes one event and an alarm, and all ways to ask about it agree.
 
-use std::process::Command;
-
 use filegrid_harness::process::run;
 use filegrid_harness::receiver::Receiver;
-use filegrid_harness::{Server, built_programs, poll_eq};
+use filegrid_harness::{Server, poll_eq};
 use serde_json::{Value, json};
 
 use super::history::{search, wait_for};
@@ -52,14 +50,9 @@ fn a_stuck_flow_is_reported_once_and_only_to_those_whom_it_concerns() {
     let ask = |target| server.ask_admin(server.operator_token(), "GET", target, &Value::Null);
     assert_eq!(ask("/admin/jobs").json()["items"][0]["health"], health);
     assert!(ask("/admin/status").text().contains("FilegridJobsStuck"));
-    let mut ctl = Command::new(built_programs::directory().join("filegridctl"));
-    ctl.env(
-        "FILEGRIDCTL_ADMIN",
-        format!("127.0.0.1:{}", server.port_of("admin")),
-    );
-    let listed = run(ctl
-        .env("FILEGRIDCTL_OPERATOR_TOKEN", server.operator_token())
-        .arg("jobs"));
+    let status = String::from_utf8(run(server.operator_command().arg("status")).stdout).unwrap();
+    assert_eq!(status.matches("\n- ").count(), 1, "{status}");
+    let listed = run(server.operator_command().arg("jobs"));
     assert_eq!(listed.status.code(), Some(1));
     assert!(String::from_utf8_lossy(&listed.stdout).contains(health["remedy"].as_str().unwrap()));
     for (scopes, root) in [("flow.manage", "/beta"), ("file.list", "/")] {
@@ -75,7 +68,7 @@ fn a_stuck_flow_is_reported_once_and_only_to_those_whom_it_concerns() {
     assert!(server.ask(&server.token, "POST", &retry, &Value::Null).status < 300);
     wait_for(&server, "types=job.recovered", 1);
     assert_eq!(search(&server, "types=job.stuck").len(), 1);
-    assert!(run(&mut ctl).status.success());
+    assert!(run(server.operator_command().arg("jobs")).status.success());
 }
 
 #[test]

@@ -20,6 +20,27 @@ fn init(directory: &Path, arguments: &[&str]) -> Result<String, String> {
 }
 
 #[test]
+fn a_reader_that_has_ended_does_not_stop_the_command() {
+    let directory = tempfile::tempdir().unwrap();
+    let (reader, writer) = std::io::pipe().unwrap();
+    drop(reader);
+    let mut command = Command::new(env!("CARGO_BIN_EXE_filegrid"));
+    command
+        .current_dir(directory.path())
+        .stdin(Stdio::null())
+        .stdout(writer);
+    command.args([
+        "init",
+        "--config=filegrid.toml",
+        "--name=a.example",
+        "--self-signed",
+        "--yes",
+    ]);
+    assert!(command.status().unwrap().success());
+    assert!(directory.path().join("filegrid.toml").exists());
+}
+
+#[test]
 fn missing_and_wrong_options_are_named() {
     let directory = tempfile::tempdir().unwrap();
     std::fs::write(directory.path().join("empty.pem"), "").unwrap();

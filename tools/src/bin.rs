@@ -72,7 +72,12 @@ impl UndoneInfo {
         lines.extend((restored > self.examples.len() as u64).then(|| "    ...".to_owned()));
         let failed = self.failed.iter();
         lines.extend(failed.map(|one| format!("cannot restore {} {}: {}", one.id, one.path, one.reason)));
-        lines.extend(is_preview.then(|| "nothing has changed: repeat the command with --yes".to_owned()));
+        if is_preview {
+            lines.push(
+                "flows and mirrors take restored files for new ones, and may deliver them again".to_owned(),
+            );
+            lines.push("nothing has changed: repeat the command with --yes".to_owned());
+        }
         lines
     }
 }

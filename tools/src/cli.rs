@@ -156,10 +156,10 @@ enum Topic {
     /// Logs in as an API user: set FILEGRIDCTL_ASSOCIATION_KEY, FILEGRIDCTL_ACCESS_KEY and FILEGRIDCTL_SECRET_KEY.
     Apply(ApplyOptions),
     /// Upload a directory or a file. It can be repeated: files that the server has already are skipped.
-    /// Logs in as apply does, or as an account with FILEGRIDCTL_USERNAME and FILEGRIDCTL_PASSWORD.
+    /// Needs the keys of an API user, like `apply`, or FILEGRIDCTL_USERNAME and FILEGRIDCTL_PASSWORD of an account.
     Push(PushOptions),
     /// Download a directory or a file. It can be repeated: files that are here already are skipped.
-    /// Logs in as apply does, or as an account with FILEGRIDCTL_USERNAME and FILEGRIDCTL_PASSWORD.
+    /// Needs the keys of an API user, like `apply`, or FILEGRIDCTL_USERNAME and FILEGRIDCTL_PASSWORD of an account.
     Pull(PullOptions),
     /// Replace the key that encrypts the secrets of the cluster.
     #[command(subcommand)]
@@ -265,7 +265,8 @@ enum Mirror {
         /// ID of the mirror.
         id: Uuid,
     },
-    /// Let a bucket mirror look for changes that other programs have made. Logs in as apply does.
+    /// Let a bucket mirror look for changes that other programs have made.
+    /// Needs the keys of an API user, like `apply`.
     Refresh(RefreshOptions),
 }
 

@@ -73,7 +73,8 @@ impl TargetInfo {
                 size(self.past_bytes)
             ),
             None => format!(
-                "    keeps only the newest state: run filegridctl protect {} --keep-days 7",
+                "    keeps only the newest state: run filegridctl protect {} --keep-days 7, which also raises \
+                 an older cluster version",
                 self.id
             ),
         }
@@ -123,11 +124,11 @@ impl ProtectOptions {
 }
 
 impl BackupsInfo {
-    /// Returns true if backups are set up, but fail or lack something.
+    /// Returns true if backups fail.
+    ///
+    /// One that is merely incomplete needs only time, or has a job with a fault.
     pub(crate) fn is_broken(&self) -> bool {
-        let is_broken =
-            |target: &TargetInfo| target.error.is_some() || (target.protects && !self.is_protected);
-        self.is_superseded || self.targets.iter().any(is_broken)
+        self.is_superseded || self.targets.iter().any(|target| target.error.is_some())
     }
 
     pub(crate) fn verdict(&self) -> &'static str {
@@ -178,11 +179,10 @@ impl AdminClient {
         for node in &info.unavailable_nodes {
             lines.push(format!("node {node} does not reply: its backups are unknown"));
         }
-        let has_error = info.targets.iter().any(|target| target.error.is_some());
         Ok(CommandOutput {
             text: lines.join("\n") + "\n",
             json,
-            status: u8::from(has_error || !info.is_protected),
+            status: u8::from(info.is_broken() || !info.is_protected),
         })
     }
 

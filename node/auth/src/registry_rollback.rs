@@ -64,6 +64,13 @@ fn checksum_of(registry: &Registry, key: AssociationId) -> u32 {
             &resource.settings,
         )));
     }
+    // Fewer days would remove the earlier states of its backup. Releases without days must get the same sum.
+    for target in registry.protecting_targets() {
+        let settings: serde_json::Value = serde_json::from_str(&target.settings).unwrap_or_default();
+        if let Some(days) = settings.get("keepDays").filter(|days| !days.is_null()) {
+            add(serde_json::to_vec(&(target.id, days)));
+        }
+    }
     state
         .webhooks()
         .for_each(|webhook| add(serde_json::to_vec(&webhook.id)));
@@ -99,8 +106,10 @@ impl Rollback {
         })
     }
 
+    /// The nil association, which stands for the whole installation, waits as long as any other one.
     pub(super) fn holds(&self, association: AssociationId) -> bool {
-        self.is_open.load(Ordering::Acquire) && self.state.lock().0.contains_key(&association)
+        self.is_open.load(Ordering::Acquire)
+            && (association.is_nil() || self.state.lock().0.contains_key(&association))
     }
 
     /// Takes note of a registry that is about to replace `old` as a whole, or to follow it. Blocks.
@@ -171,8 +180,8 @@ impl Rollback {
         if alarm.replace(ReplicaFault::OlderRegistry.raise()).is_none() {
             tracing::error!(
                 associations = held.len(),
-                "the registry has gone back in time, so flows and removals wait; check retention rules, flows and \
-                 mirrors, then run `filegridctl confirm-registry`"
+                "the registry has gone back in time, so flows and removals wait; check retention rules, flows, \
+                 mirrors and the days of backups, then run `filegridctl confirm-registry`"
             );
         }
         atomic_file::replace(&self.path, &serde_json::to_vec(held)?)

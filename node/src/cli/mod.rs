@@ -7,6 +7,8 @@ mod restore;
 mod restore_report;
 mod sftp_stdio;
 
+use std::fmt::Display;
+use std::io::{Write as _, stdout};
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
@@ -172,4 +174,11 @@ fn print_keys(keys: &UserKeys) {
     println!("AssociationKey: {}", keys.association);
     println!("AccessKey: {}", keys.access_key);
     println!("SecretKey: {}", keys.secret_key);
+}
+
+/// Prints a line for the person who runs a command.
+///
+/// A reader that has ended, such as `head`, must not interrupt it.
+fn print(line: impl Display) {
+    let _ = writeln!(stdout(), "{line}");
 }

@@ -26,6 +26,7 @@ use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 use tempfile::TempDir;
 
+use super::print;
 use super::restore_report::{print_next_steps, print_report};
 use crate::config::Config;
 use crate::node::open_targets;
@@ -76,10 +77,13 @@ pub struct Restore {
 /// # Errors
 ///
 /// Describes why the backup cannot be restored.
-#[allow(clippy::print_stdout, reason = "the output of the command")]
 pub fn restore(config: &Config, options: &Restore) -> Result<(), String> {
     if let Some(at_ms) = options.at {
-        println!("Returning to {} ({}).", typed_time::show(at_ms), rfc3339(at_ms));
+        print(format_args!(
+            "Returning to {} ({}).",
+            typed_time::show(at_ms),
+            rfc3339(at_ms)
+        ));
     }
     if options.check {
         return check(config, options);
@@ -100,7 +104,6 @@ pub fn restore(config: &Config, options: &Restore) -> Result<(), String> {
     Ok(())
 }
 
-#[allow(clippy::print_stdout, reason = "the output of the command")]
 fn export(config: &Config, options: &Restore, directory: &Path) -> Result<(), String> {
     let path = format!(
         "/{}",
@@ -110,7 +113,7 @@ fn export(config: &Config, options: &Restore, directory: &Path) -> Result<(), St
         directory,
         association: options.association.as_deref(),
         path: &TreePath::parse(&path).map_err(|error| format!("--path: {error}"))?,
-        report: &|line| println!("{line}"),
+        report: &|line| print(line),
     };
     let exported = with_source(config, options, temporary_directory()?.path(), async |source| {
         let exported = filegrid_backups::restore::export(source, &files).await;
@@ -122,12 +125,12 @@ fn export(config: &Config, options: &Restore, directory: &Path) -> Result<(), St
         unchanged,
         failures,
     } = exported;
-    println!(
+    print(format_args!(
         "Wrote {files} files with {bytes} bytes to {}.",
         directory.display()
-    );
+    ));
     if unchanged > 0 {
-        println!("{unchanged} further files were there already.");
+        print(format_args!("{unchanged} further files were there already."));
     }
     match failures {
         0 => Ok(()),
@@ -150,11 +153,7 @@ fn temporary_directory() -> Result<TempDir, String> {
     Ok(directory)
 }
 
-#[allow(
-    clippy::print_stdout,
-    clippy::print_stderr,
-    reason = "the output of the command"
-)]
+#[allow(clippy::print_stderr, reason = "the output of the command")]
 fn check(config: &Config, options: &Restore) -> Result<(), String> {
     let directory = temporary_directory()?;
     let data = directory.path().join("data");
@@ -175,10 +174,10 @@ fn check(config: &Config, options: &Restore) -> Result<(), String> {
         overdue = &overdue & &overdue_files(&restored);
     }
     print_report(&restored);
-    println!(
+    print(format_args!(
         "A restore would return the accounts and keys as of {}.",
         rfc3339(restored.taken_ms)
-    );
+    ));
     let Some(associations) = &restored.associations else {
         return Err(
             "cannot check the files: only a running node can find them from this kind of backup".to_owned(),
@@ -194,9 +193,9 @@ fn check(config: &Config, options: &Restore) -> Result<(), String> {
         return Err("cannot prove that a restore would bring everything back: see above".to_owned());
     }
     if associations.iter().any(|one| one.lost_files > 0) {
-        println!("The files without an object have just changed, and may be on their way to the bucket.");
+        print("The files without an object have just changed, and may be on their way to the bucket.");
     }
-    println!("The check has passed, and has changed nothing.");
+    print("The check has passed, and has changed nothing.");
     Ok(())
 }
 

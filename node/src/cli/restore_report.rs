@@ -5,7 +5,8 @@ use std::path::Path;
 use filegrid_backups::restore::{RestoredAssociation, RestoredData};
 use filegrid_common::calendar::rfc3339;
 
-#[allow(clippy::print_stdout, reason = "the output of the command")]
+use super::print;
+
 pub(super) fn print_report(restored: &RestoredData) {
     let skipped = restored
         .skipped
@@ -20,7 +21,7 @@ pub(super) fn print_report(restored: &RestoredData) {
         .chain(warnings)
         .chain(restored.associations.iter().flatten().flat_map(describe))
     {
-        println!("{line}");
+        print(line);
     }
 }
 
@@ -48,7 +49,7 @@ fn describe(association: &RestoredAssociation) -> Vec<String> {
         (association.lost_bin_files, "Files in the bin without an object"),
         (
             association.lost_files,
-            "Files without an object, which are lost unless they were just moved or replaced",
+            "Files without an object, which are lost unless they were just moved, replaced or taken from a bucket",
         ),
     ] {
         lines.extend((count > 0).then(|| format!("  {text}: {count}")));
@@ -58,12 +59,33 @@ fn describe(association: &RestoredAssociation) -> Vec<String> {
     lines.extend(
         (count > 0).then(|| format!("  Such files of which the bin has an earlier version: {count}")),
     );
+    let unsent = &association.unsent_paths;
+    if !unsent.is_empty() {
+        let count = unsent.len();
+        lines.push(format!(
+            "  Files that a bucket mirror had yet to send, and that may arrive twice: {count}"
+        ));
+        lines.extend(unsent.iter().map(|path| format!("    {path:?}")));
+    }
     lines.extend(association.disabled.iter().map(|name| {
         format!(
             "  Disabled the {name}, since the last settings may not fit these files: check it, and enable it."
         )
     }));
-    let for_past = association.disabled_for_past.iter();
+    let edited = &association.disabled_for_past.edited_accounts;
+    if !edited.is_empty() {
+        let names: Vec<_> = edited
+            .iter()
+            .map(|name| name.trim_start_matches("account "))
+            .collect();
+        lines.push(format!(
+            "  Disabled the accounts whose rights or settings have changed since, but not their credentials: {}.",
+            names.join(", ")
+        ));
+    }
+    let removed = association.disabled_for_past.removed_accounts.iter();
+    lines.extend(removed.map(|name| format!("  Disabled the {name}, which was deleted or disabled since.")));
+    let for_past = association.disabled_for_past.others.iter();
     lines.extend(for_past.map(|name| format!("  Disabled the {name}.")));
     let flows = association.flows.iter();
     lines.extend(flows.map(|id| format!("  The flow {id} begins disabled.")));
@@ -71,7 +93,6 @@ fn describe(association: &RestoredAssociation) -> Vec<String> {
 }
 
 /// Prints the steps that follow a restore. `is_past` is true after `--at`.
-#[allow(clippy::print_stdout, reason = "the output of the command")]
 pub(super) fn print_next_steps(restored: &RestoredData, data: &Path, is_past: bool) {
     let node = restored.node;
     let data = data.display();
@@ -89,8 +110,9 @@ pub(super) fn print_next_steps(restored: &RestoredData, data: &Path, is_past: bo
         )),
         Some("After a minute, save the output of `filegridctl lost`, and see `filegridctl jobs`.".to_owned()),
         is_past.then(|| {
-            "Check what is disabled above, and enable it. Mirrors and retention rules would undo the return.\n   \
-             Accounts and links have changed since: give them new passwords and keys first."
+            "Check what is disabled above before you enable it. Mirrors and retention rules would undo the return.\n   \
+             First repeat later changes of roles and rights, and replace the credentials that may have changed.\n   \
+             Before you enable a bucket mirror, delete those of its unsent files that the other side already has."
                 .to_owned()
         }),
         has_flows.then(|| {
@@ -101,11 +123,11 @@ pub(super) fn print_next_steps(restored: &RestoredData, data: &Path, is_past: bo
                 .to_owned(),
         ),
     ];
-    println!(
+    print(format_args!(
         "Restored accounts, keys and directory tree of the node {node:016x} in {data}, as of {}.\n\nNext steps:",
         rfc3339(restored.taken_ms)
-    );
+    ));
     for (number, step) in (1..).zip(steps.into_iter().flatten()) {
-        println!("{number}. {step}");
+        print(format_args!("{number}. {step}"));
     }
 }

@@ -11,6 +11,14 @@ use crate::protection::BackupsInfo;
 
 /// Problems that the text lists, so that it fits a screen. `--json` has all.
 const SHOWN_MAX_COUNT: usize = 8;
+/// Beginnings of the names of alarms that only count what the list of jobs names.
+const JOB_ALARMS: [&str; 5] = [
+    "FilegridJobs",
+    "FilegridFlow",
+    "FilegridMirrorDeletes",
+    "FilegridMirrorConflicts",
+    "FilegridBucketFilesLost",
+];
 
 #[derive(Deserialize)]
 struct Nodes {
@@ -35,6 +43,7 @@ struct Node {
 
 #[derive(Deserialize)]
 struct Alarm {
+    name: String,
     text: String,
     #[serde(default)]
     remedy: String,
@@ -76,7 +85,7 @@ struct Health {
 
 impl Node {
     fn describe(&self) -> String {
-        let (Some(free), Some(total)) = (self.free_bytes, self.total_bytes) else {
+        let Some((free, total)) = self.free_bytes.zip(self.total_bytes) else {
             return format!("{}: no reply", self.node);
         };
         let host = self.host_name.as_deref().unwrap_or_default();
@@ -89,12 +98,19 @@ impl Node {
         )
     }
 
-    fn problems(&self) -> Vec<String> {
+    fn problems(&self, jobs: &Jobs) -> Vec<String> {
         if self.alarms.is_empty() && !self.is_reachable && !self.is_leaving {
             return vec![format!("node {} does not reply; start it", self.node)];
         }
         let describe = |alarm: &Alarm| format!("node {}: {}; {}", self.node, alarm.text, alarm.remedy);
-        self.alarms.iter().map(describe).collect()
+        let is_listed = |alarm: &Alarm| {
+            !jobs.items.is_empty() && JOB_ALARMS.iter().any(|name| alarm.name.starts_with(name))
+        };
+        self.alarms
+            .iter()
+            .filter(|alarm| !is_listed(alarm))
+            .map(describe)
+            .collect()
     }
 }
 
@@ -112,8 +128,8 @@ impl Nodes {
         }
     }
 
-    fn problems(&self) -> Vec<String> {
-        let mut problems: Vec<_> = self.items.iter().flat_map(Node::problems).collect();
+    fn problems(&self, jobs: &Jobs) -> Vec<String> {
+        let mut problems: Vec<_> = self.items.iter().flat_map(|node| node.problems(jobs)).collect();
         let silent = self.members.iter().filter(|member| !member.is_reachable);
         problems.extend(silent.map(|member| format!("member {} does not reply; start it", member.id)));
         problems.extend((self.verdict.copies == 0).then(|| self.describe_copies()));
@@ -153,7 +169,7 @@ pub(super) fn show(client: &AdminClient) -> Result<CommandOutput, String> {
     let nodes: Nodes = read(&nodes_json)?;
     let backups: BackupsInfo = read(&backups_json)?;
     let jobs: Jobs = read(&jobs_json)?;
-    let mut problems = nodes.problems();
+    let mut problems = nodes.problems(&jobs);
     problems.extend(jobs.problems());
     if backups.is_broken() {
         problems.push(format!("backups: {}; see filegridctl backups", backups.verdict()));

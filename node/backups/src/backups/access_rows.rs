@@ -10,7 +10,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
-use filegrid_common::registry::{AssociationState, Registry, Resource, ResourceKind, Row, RowChange, decode};
+use filegrid_common::registry::{
+    AssociationState, Registry, Resource, ResourceKind, Row, RowChange, RowKey, decode,
+};
 use filegrid_files::KeptPath;
 use filegrid_store::saved_rows::with_prefix;
 use filegrid_tree::{AssociationId, View};
@@ -30,11 +32,9 @@ fn key_of(association: AssociationId, row: &Row) -> Result<Vec<u8>, Failure> {
 fn has_copy(kind: ResourceKind) -> bool {
     use ResourceKind::{Brand, Expectation, Flow, Key, Mirror, Provider, Retention, Role, Share, Target};
     match kind {
-        Mirror | Provider | Retention | Share | Target => true,
+        Mirror | Provider | Retention | Role | Share | Target => true,
         // A restore disables all flows anyway.
         Brand | Expectation | Flow | Key => false,
-        // Its accounts store what it gives them.
-        Role => false,
     }
 }
 
@@ -69,8 +69,6 @@ pub(crate) fn edits(old: Option<&AssociationState>, new: &AssociationState) -> R
 }
 
 /// Returns the objects of an association that may not fit its saved files, and must be disabled.
-///
-/// Retention rules exempt files from each other. So a change of one concerns all rules, except those that keep files.
 pub(crate) fn unfit_rows(
     saved: &dyn View,
     registry: &Registry,
@@ -84,19 +82,38 @@ pub(crate) fn unfit_rows(
         copies.push(decode::row(json).map(|row| (row.key(), row.without_logins())));
         ControlFlow::Continue(())
     })?;
-    let mut unpaired = copies.into_iter().collect::<Result<BTreeMap<_, _>, _>>()?;
-    let (changed, same): (Vec<_>, Vec<_>) =
-        rows_of(state).partition(|row| unpaired.remove(&row.key()) != Some(row.clone().without_logins()));
+    let copies = copies.into_iter().collect::<Result<_, _>>()?;
+    Ok(differing_rows(state, copies, Row::without_logins))
+}
+
+/// Returns the objects that differ from their copies of another moment, or that depend on such objects.
+///
+/// `comparable` removes from a row what the copies lack.
+pub(crate) fn differing_rows(
+    state: &AssociationState,
+    mut copies: BTreeMap<RowKey, Row>,
+    comparable: fn(Row) -> Row,
+) -> Vec<Row> {
+    let (mut changed, same): (Vec<_>, Vec<_>) =
+        rows_of(state).partition(|row| copies.remove(&row.key()) != Some(comparable(row.clone())));
     let ids: BTreeSet<_> = changed.iter().filter_map(resource_of).map(|one| one.id).collect();
-    let uses_changed =
-        |row: &Row| resource_of(row).is_some_and(|one| one.uses.iter().any(|id| ids.contains(id)));
-    let (mut unfit, same): (Vec<_>, Vec<_>) = same.into_iter().partition(uses_changed);
-    unfit.extend(changed);
-    let is_rule = |row: &Row| resource_of(row).is_some_and(|one| one.kind == ResourceKind::Retention);
-    if unfit.iter().chain(unpaired.values()).any(is_rule) {
-        unfit.extend(same.into_iter().filter(is_rule));
-    }
-    Ok(unfit)
+    let has_changed = |kind| {
+        let mut resources = changed.iter().chain(copies.values()).filter_map(resource_of);
+        resources.any(|one| one.kind == kind)
+    };
+    let have_rules_changed = has_changed(ResourceKind::Retention);
+    let have_roles_changed = has_changed(ResourceKind::Role);
+    let depends = |one: &Resource| {
+        // Retention rules exempt files from each other, and a provider gives its roles to each new person.
+        (one.kind == ResourceKind::Retention && have_rules_changed)
+            || (one.kind == ResourceKind::Provider && have_roles_changed)
+            || one.uses.iter().any(|id| ids.contains(id))
+    };
+    changed.extend(
+        same.into_iter()
+            .filter(|row| resource_of(row).is_some_and(depends)),
+    );
+    changed
 }
 
 /// Disables objects of an association, except those that preserve files. Returns their names.
@@ -109,8 +126,10 @@ pub(crate) fn disable(
     let keeping: BTreeSet<_> = KeptPath::all(registry, association)
         .map(|kept| kept.rule)
         .collect();
-    // A target may have the only content of its files.
-    let preserves_files = |one: &Resource| one.kind == ResourceKind::Target || keeping.contains(&one.id);
+    // A target may have the only content of its files, and a role acts only through accounts and providers.
+    let stays = |one: &Resource| {
+        matches!(one.kind, ResourceKind::Target | ResourceKind::Role) || keeping.contains(&one.id)
+    };
     let mut names = Vec::new();
     for mut row in rows {
         let (name, enabled) = match &mut row {
@@ -120,7 +139,7 @@ pub(crate) fn disable(
                 reason.clone_into(&mut webhook.disabled_reason);
                 (format!("webhook {}", webhook.id), &mut webhook.enabled)
             }
-            Row::Resource(resource) if !preserves_files(resource) => {
+            Row::Resource(resource) if !stays(resource) => {
                 reason.clone_into(&mut resource.disabled_reason);
                 (
                     format!("{} {}", resource.kind.name(), resource.id),

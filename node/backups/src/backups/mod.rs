@@ -31,7 +31,7 @@ mod saved_rounds;
 pub(crate) mod sealed_file;
 pub(crate) mod series;
 mod server_keys;
-mod status;
+pub(crate) mod status;
 pub(crate) mod stored_contents;
 mod tree_rows;
 

@@ -11,9 +11,9 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use filegrid_targets::{OpenTarget, TargetError};
-use object_store::ObjectStoreExt as _;
 
 use super::backup_upload::BackupUpload;
+use super::series::fetch_object;
 use super::stored_contents::ContentId;
 
 const KEY: &str = ".filegrid/unneeded";
@@ -25,9 +25,8 @@ pub(super) type PastContents = BTreeMap<ContentId, i64>;
 
 /// Reads the record of an epoch. A restore may have made the contents of an earlier one needed.
 pub(super) async fn read(target: &OpenTarget, epoch: u64) -> Result<PastContents, TargetError> {
-    let bytes = match target.store.get(&KEY.into()).await {
-        Err(object_store::Error::NotFound { .. }) => return Ok(PastContents::new()),
-        found => found?.bytes().await?,
+    let Some(bytes) = fetch_object(target, &KEY.into()).await? else {
+        return Ok(PastContents::new());
     };
     let parse = move || {
         let mut lines = str::from_utf8(&bytes).ok()?.strip_suffix('\n')?.lines();

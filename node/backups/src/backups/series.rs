@@ -149,10 +149,16 @@ impl Backup<'_> {
         }
         let own = (0..next.number).map(|number| RoundName { number, ..next });
         let is_whole = names.into_iter().eq(own);
-        if is_whole && series.has_old {
+        if is_whole && series.has_old && self.may_remove() {
             series.has_old = remove_old(&target, next).await;
         }
         Ok(is_whole)
+    }
+
+    /// Returns false while restored settings, which may keep fewer days, wait for the operator.
+    fn may_remove(&self) -> bool {
+        let registry = self.context.registrar.registry();
+        registry.removal_hold(self.job.key.association).is_none()
     }
 
     /// Writes the next round of a series, or the full round of a new one.
@@ -223,7 +229,7 @@ impl Backup<'_> {
             0 => bytes.max(SERIES_MIN_BYTES),
             _ => series.room_bytes.saturating_sub(bytes.max(ROUND_MIN_BYTES)),
         };
-        if name.number == 0 && series.has_old {
+        if name.number == 0 && series.has_old && self.may_remove() {
             series.has_old = remove_old(&target, name).await;
         }
         Ok(series)
@@ -253,7 +259,12 @@ async fn send(upload: &mut BackupUpload<'_>, writer: RoundWriter, edits: Edits) 
 
 /// Returns the bytes of a round; `None` if it is missing.
 pub(crate) async fn fetch_round(target: &OpenTarget, name: RoundName) -> Result<Option<Bytes>, TargetError> {
-    match target.store.get(&name.location()).await {
+    fetch_object(target, &name.location()).await
+}
+
+/// Returns the bytes of an object; `None` if it is missing.
+pub(super) async fn fetch_object(target: &OpenTarget, location: &Path) -> Result<Option<Bytes>, TargetError> {
+    match target.store.get(location).await {
         Err(object_store::Error::NotFound { .. }) => Ok(None),
         found => Ok(Some(found?.bytes().await?)),
     }

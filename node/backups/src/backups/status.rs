@@ -65,7 +65,7 @@ impl FurtherTarget {
     }
 }
 
-fn settings_of(target: &Resource) -> Option<TargetSettings> {
+pub(crate) fn settings_of(target: &Resource) -> Option<TargetSettings> {
     serde_json::from_str(&target.settings).ok()
 }
 
@@ -121,18 +121,33 @@ struct SurveyedTarget {
     has_work: bool,
 }
 
+impl SurveyedTarget {
+    fn new(registry: &Registry, id: Uuid, name: &str, protects: bool) -> Self {
+        let mut shown = BackupTarget {
+            id,
+            name: name.to_owned(),
+            protects,
+            ..BackupTarget::default()
+        };
+        let target = registry.resource(AssociationId::NIL, id);
+        if let Some(settings) = target.and_then(|target| settings_of(target)) {
+            shown.keep_days = settings.keep_days.unwrap_or(0);
+            let first_ms = settings.kept_since.map(|since| since + FIRST_ROUNDS_MS);
+            shown.restorable_since = settings.kept_from_ms(clock::now_ms()).max(first_ms);
+        }
+        Self {
+            shown,
+            ..Self::default()
+        }
+    }
+}
+
 impl Survey {
     fn take(supervisor: &Supervisor<BackupKind>, destinations: &Destinations, registry: &Registry) -> Self {
         let (mut survey, now_ms) = (Self::default(), clock::now_ms());
         for (&id, destination) in &destinations.targets {
-            let shown = &mut survey.targets.entry(id).or_default().shown;
-            (shown.id, shown.name, shown.protects) = (id, destination.name.clone(), destination.protects);
-            let target = registry.resource(AssociationId::NIL, id);
-            if let Some(settings) = target.and_then(|target| settings_of(target)) {
-                shown.keep_days = settings.keep_days.unwrap_or(0);
-                let first_ms = settings.kept_since.map(|since| since + FIRST_ROUNDS_MS);
-                shown.restorable_since = settings.kept_from_ms(now_ms).max(first_ms);
-            }
+            let target = SurveyedTarget::new(registry, id, &destination.name, destination.protects);
+            survey.targets.insert(id, target);
         }
         for job in supervisor.jobs() {
             let Some(SurveyedTarget {
@@ -169,6 +184,20 @@ impl Survey {
                 } else if progress.saved.is_none() {
                     gap.get_or_insert_with(unwritten);
                 }
+            }
+        }
+        // A new protection shows before its jobs have begun, or the operator would be told to set it up again.
+        for target in registry.protecting_targets() {
+            if !survey
+                .targets
+                .get(&target.id)
+                .is_some_and(|known| known.shown.protects)
+            {
+                let name = settings_of(target)
+                    .map(|settings| settings.name)
+                    .unwrap_or_default();
+                let waiting = SurveyedTarget::new(registry, target.id, &name, true);
+                survey.targets.insert(target.id, waiting);
             }
         }
         survey

@@ -188,6 +188,16 @@ impl<'a, 'o> Locator<'a, 'o> {
         })
     }
 
+    /// Returns true if a bucket mirror had not sent a version, and tells that mirror of the doubt.
+    pub(super) fn note_if_unsent(&mut self, path: &str, version: u64) -> Result<bool, Failure> {
+        for (mirror, _) in &mut self.mirrors {
+            if mirror.note_if_unsent(self.saved, path, version)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Returns a held object with the content of a file, and the index of its mirror.
     ///
     /// The row of a file that the node has just fetched names no object any more, so only the bytes tell.

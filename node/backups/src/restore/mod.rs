@@ -127,10 +127,12 @@ pub struct RestoredAssociation {
     pub earlier_versions: u64,
     /// Number of files in the bin without an object.
     pub lost_bin_files: u64,
+    /// Paths of the files that a bucket mirror had not sent yet. The old server may have sent them since.
+    pub unsent_paths: Vec<String>,
     /// Accounts, links and jobs that the restore has disabled, because the files are of another moment.
     pub disabled: Vec<String>,
     /// Those that would undo a return to the past, or have changed since.
-    pub disabled_for_past: Vec<String>,
+    pub disabled_for_past: past::DisabledForPast,
     /// Flows that the first start disables.
     pub flows: Vec<Uuid>,
 }

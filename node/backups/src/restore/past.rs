@@ -3,22 +3,36 @@
 use std::collections::BTreeMap;
 
 use filegrid_base::clock;
-use filegrid_common::registry::{AssociationState, Registry, ResourceKind, Row, RowChange, RowKey, decode};
+use filegrid_common::registry::{
+    Account, AssociationState, Registry, ResourceKind, Row, RowChange, RowKey, decode,
+};
 use filegrid_common::typed_time::show;
 use filegrid_targets::TargetSettings;
 use filegrid_tree::AssociationId;
 
 use super::rounds::{RoundReader, SavedRegistry};
 use crate::backups::Failure;
-use crate::backups::access_rows::{disable, prefix_of, resource_of, rows_of};
+use crate::backups::access_rows::{differing_rows, disable, prefix_of, resource_of, rows_of};
 use crate::backups::round::Stream;
+use crate::backups::status::settings_of;
 use crate::recovery::RETURNED_TO_THE_PAST;
 
 /// Time after its creation within which an association has its first round.
 const FIRST_ROUND_MS: i64 = 60_000;
 
 /// Names of the objects that the return has disabled, by association.
-pub(super) type DisabledObjects = BTreeMap<AssociationId, Vec<String>>;
+pub(super) type DisabledObjects = BTreeMap<AssociationId, DisabledForPast>;
+
+/// Names of the objects that a return to the past has disabled.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct DisabledForPast {
+    /// Accounts whose rights or settings have changed since, but not their credentials.
+    pub edited_accounts: Vec<String>,
+    /// Accounts that were deleted or disabled since.
+    pub removed_accounts: Vec<String>,
+    /// Objects that would undo the return, or whose secrets may have been revoked.
+    pub others: Vec<String>,
+}
 
 /// Returns the registry of a moment, and lets the reader stop there.
 ///
@@ -53,8 +67,7 @@ pub(super) async fn find(
 }
 
 fn settings_of_source(saved: &SavedRegistry) -> Option<TargetSettings> {
-    let target = saved.registry.resource(AssociationId::NIL, saved.header.target)?;
-    serde_json::from_str(&target.settings).ok()
+    settings_of(saved.registry.resource(AssociationId::NIL, saved.header.target)?)
 }
 
 /// Returns the oldest time that can be restored, in Unix milliseconds.
@@ -97,14 +110,53 @@ pub(super) async fn prepare(
             resource_of(row)
                 .is_some_and(|one| matches!(one.kind, ResourceKind::Mirror | ResourceKind::Retention))
         };
-        let has_changed = |row: &Row| last.get(&row.key()) != Some(&comparable(row.clone()));
-        let rows = rows_of(state).filter(|row| would_act(row) || has_changed(row));
+        let mut rows = differing_rows(state, last, comparable);
+        rows.extend(rows_of(state).filter(would_act));
+        rows.sort_by_cached_key(Row::key);
+        rows.dedup();
         let key = state.association().key;
-        let names = disable(&mut earlier.registry, key, rows.collect(), RETURNED_TO_THE_PAST);
+        let (edited, others): (Vec<_>, Vec<_>) = rows
+            .into_iter()
+            .partition(|row| is_newest_intact && has_same_credentials(row, &newest.registry));
+        let (removed, others): (Vec<_>, Vec<_>) = others.into_iter().partition(
+            |row| matches!(row, Row::Account(old) if enabled_successor(old, &newest.registry).is_none()),
+        );
+        let mut names_of = |rows| disable(&mut earlier.registry, key, rows, RETURNED_TO_THE_PAST);
+        let names = DisabledForPast {
+            edited_accounts: names_of(edited),
+            removed_accounts: names_of(removed),
+            others: names_of(others),
+        };
         disabled.insert(key, names);
     }
     take_over_installation(earlier, newest);
     Ok(disabled)
+}
+
+/// Returns an account as the newest registry has it, unless it was deleted or disabled.
+fn enabled_successor<'r>(old: &Account, newest: &'r Registry) -> Option<&'r Account> {
+    let new: &Account = newest.account(old.association, old.id)?;
+    new.enabled.then_some(new)
+}
+
+/// Returns true for an account that the newest registry still admits by the same credentials.
+fn has_same_credentials(row: &Row, newest: &Registry) -> bool {
+    let Row::Account(old) = row else {
+        return false;
+    };
+    let Some(new) = enabled_successor(old, newest) else {
+        return false;
+    };
+    let rest = [old, new].map(|account| Row::Account(account.clone()).without_logins());
+    let [Row::Account(before), Row::Account(after)] = &rest else {
+        return false;
+    };
+    old.password_hash == new.password_hash
+        && old.rsa_key == new.rsa_key
+        && before.logins.totp == after.logins.totp
+        && before.logins.app_passwords == after.logins.app_passwords
+        && before.logins.identity == after.logins.identity
+        && before.logins.invitation == after.logins.invitation
 }
 
 /// Returns the accounts, links and jobs that an association has now, or had when it was deleted.

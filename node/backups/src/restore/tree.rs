@@ -327,6 +327,9 @@ impl TreeBuilder<'_, '_> {
             Some(Location::Missing(Some(remote))) if is_in_tree => Some(remote),
             Some(_) => return Ok(false),
         };
+        if is_in_tree && self.locator.note_if_unsent(path, file.version)? {
+            report.unsent_paths.push(path.to_owned());
+        }
         file.extents.clear();
         file.set_remote(remote.as_ref());
         Ok(true)

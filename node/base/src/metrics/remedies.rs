@@ -20,7 +20,7 @@ pub(super) fn remedy_for(name: &str) -> &'static str {
             "start the nodes with other replicas; otherwise upload these files again, or delete them and empty the bin"
         }
         "RegistryRolledBack" => {
-            "check retention rules, flows and mirrors, then run filegridctl confirm-registry"
+            "check retention rules, flows, mirrors and the days of backups, then run filegridctl confirm-registry"
         }
         "SlowDisk" => "check the disk, and the other programs that use it",
         "ChangesUnshipped" => "check the metadata cluster, and the network to it",

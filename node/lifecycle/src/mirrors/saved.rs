@@ -1,5 +1,7 @@
 //! State of a mirror in a backup: which objects it had written, and the rows with which it continues.
 
+use std::collections::BTreeMap;
+
 use filegrid_base::error::Error;
 use filegrid_common::registry::Resource;
 use filegrid_jobs::JobKey;
@@ -7,7 +9,7 @@ use filegrid_jobs::rows::encode;
 use filegrid_store::kv::KvBatch;
 use filegrid_tree::{RemoteContent, TreePath, View};
 
-use super::bucket::held_prefix;
+use super::bucket::{held_prefix, with_unanswered_write};
 use super::progress::Progress;
 use super::rows::{
     ConflictKind, DIRECTORY, HELD, OBJECT, OUTDATED, ObjectRow, REQUESTS, SUPERSEDED, UNANSWERED,
@@ -27,6 +29,8 @@ pub struct SavedMirror {
     key: JobKey,
     /// Counts the objects that are kept.
     progress: Progress,
+    /// Versions that the bucket lacked, by their paths in the mirror.
+    unsent: BTreeMap<String, u64>,
 }
 
 /// Object that a mirror had written or adopted, and that was in no conflict.
@@ -66,7 +70,12 @@ impl SavedMirror {
         files.is_bucket |= saved.bucket.is_active;
         // Unfinished work is left out: it may concern lost files. The first comparison finds the rest.
         let progress = saved.without_work();
-        Ok(Self { files, key, progress })
+        Ok(Self {
+            files,
+            key,
+            progress,
+            unsent: BTreeMap::new(),
+        })
     }
 
     /// Returns the beginning of the keys of its held objects.
@@ -137,6 +146,25 @@ impl SavedMirror {
         );
     }
 
+    /// Returns true if this is a bucket mirror that had not sent a version of one of its files.
+    ///
+    /// A program may have taken that version since, so the restored mirror reports it as repeated when it sends it.
+    ///
+    /// # Errors
+    ///
+    /// If the rows cannot be read.
+    pub fn note_if_unsent(&mut self, view: &dyn View, path: &str, version: u64) -> Result<bool, Error> {
+        let is_own = self.files.is_bucket && self.files.key_of(path).is_some();
+        let Some(below) = self.files.below(path).filter(|_| is_own) else {
+            return Ok(false);
+        };
+        if read_object(view, self.key, below)?.is_some_and(|object| object.version == version) {
+            return Ok(false);
+        }
+        self.unsent.insert(below.to_owned(), version);
+        Ok(true)
+    }
+
     /// Lets it know a held object that is newer than the round.
     pub fn keep_held(&self, key: &str, batch: &mut KvBatch) {
         batch.put(row_key(self.key, HELD, key), Vec::new());
@@ -160,6 +188,11 @@ impl SavedMirror {
                     batch.put(row_key(self.key, letter, &path), value);
                 }
             }
+        }
+        for (path, version) in &self.unsent {
+            let key = row_key(self.key, REQUESTS, path);
+            let open = with_unanswered_write(view, &key, *version)?;
+            batch.put(key, open);
         }
         for (path, kind) in read_conflicts(view, self.key, None, usize::MAX)? {
             if let Some(object) =

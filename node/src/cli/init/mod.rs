@@ -25,7 +25,7 @@ use self::machine::{NameTarget, Service};
 use self::questions::{Answers, CertificateSource};
 pub use self::renumber::{Renumber, renumber};
 pub use self::rescue::{Rescue, rescue};
-use super::Cli;
+use super::{Cli, print};
 use crate::invitation::Token;
 
 /// Ports of passive data connections.
@@ -321,12 +321,6 @@ fn print_start(file: &Path, is_installed: bool, is_replaced: bool) {
     if is_installed && !is_replaced {
         print("Then create an account, for example:\n  sudo filegridctl account create anna --access RW");
     }
-}
-
-/// Prints a line for the person who runs the command.
-#[allow(clippy::print_stdout, reason = "the output of the command")]
-fn print(text: impl Display) {
-    println!("{text}");
 }
 
 /// Prints what a person should look at before clients connect.

@@ -9,7 +9,8 @@ use std::cell::Cell;
 
 use filegrid_base::error::Error;
 use filegrid_base::trusted_clock;
-use filegrid_jobs::rows::{decode, encode};
+use filegrid_jobs::rows::{decode, encode, read};
+use filegrid_tree::View;
 use serde::{Deserialize, Serialize};
 
 use super::UNANSWERED_MS;
@@ -88,6 +89,16 @@ impl OpenRequests {
             ..self
         }
     }
+}
+
+/// Returns the record in a row after the write of a version has got no answer.
+pub(in crate::mirrors) fn with_unanswered_write(
+    view: &dyn View,
+    key: &[u8],
+    version: u64,
+) -> Result<Vec<u8>, Error> {
+    let open: OpenRequests = read(view, key)?.unwrap_or_default();
+    encode(&open.with(Request::Write(version), false))
 }
 
 /// Record of one step.

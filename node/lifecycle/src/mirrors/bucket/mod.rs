@@ -59,6 +59,7 @@ use serde::{Deserialize, Serialize};
 use self::backlog::Backlog;
 use self::eviction::Eviction;
 use self::identity::Identity;
+pub(super) use self::journal::with_unanswered_write;
 use self::refresh::RefreshState;
 use self::requests::Bucket;
 use self::upkeep::Upkeep;

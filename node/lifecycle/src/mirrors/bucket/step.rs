@@ -225,8 +225,7 @@ impl Step {
         let must_report = !self.repairs && open.must_report(request);
         let mut activities = Vec::new();
         if must_report {
-            let reason =
-                "the bucket has not answered a request, so the file is sent again and may arrive twice";
+            let reason = "the outcome of an earlier attempt is unknown, so the file is sent again and may arrive twice";
             let bytes = self.row.as_ref().map(|row| row.size);
             let facts = json!({"code": "repeated", "bytes": bytes, "reason": reason});
             encode_report(mirror, self.full_path.as_str(), facts, &mut activities);
