@@ -30,7 +30,7 @@
 //!
 //! `${NAME}` is a variable, `${node.http}` a port, `${content SEED FROM TO}` a range of generated text, and
 //! `${paths COUNT}` a list of paths. `${store}` is the URL of an S3 server, whose objects are among the tour's files.
-//! Its port changes, so nodes use it as their proxy.
+//! Its port changes, so nodes use it as their proxy. `${newline}` is a line break.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -185,6 +185,7 @@ impl Tour {
                     .collect::<Vec<_>>()
             )
             .to_string(),
+            ["newline"] => "\n".to_owned(),
             ["receiver"] => self.receiver.url(),
             ["store"] => format!("http://{}", self.store),
             ["publicKey"] => protocols::ssh_key().public_key().to_openssh()?,
