@@ -1,4 +1,4 @@
-//! Tests that cross the thresholds of `docs/reasons/thresholds.md` during a connection.
+//! Tests that cross thresholds during a connection, such as key updates and 4 GiB.
 
 mod large_files;
 mod partners;
