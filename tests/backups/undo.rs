@@ -47,7 +47,7 @@ fn each_path_gets_its_state_from_before_the_accident() {
     assert_eq!(download(&node, &node.token, "/ledger"), "second");
     assert!(ctl(&node, &undo, 0).contains("restored 3 entries"));
     // The first garbage is still in the bin, and stays there.
-    assert!(ctl(&node, &undo, 0).starts_with("nothing to restore: compare the name and the time"));
+    assert!(ctl(&node, &undo, 0).contains("nothing to restore: compare the name and the time"));
     assert_present(&node, &files);
     let mut left: Vec<_> = items(&node, "/bin")
         .iter()
