@@ -73,6 +73,21 @@ fn the_rule_above_a_deleted_rule_stops() {
 
 #[test]
 #[ignore = "slow"]
+fn the_rule_above_an_archive_with_a_changed_target_stops() {
+    let (node, bucket) = protected_node();
+    let store = Bucket::start();
+    let id = create(&node, "/targets", &store.target());
+    let archive = json!({"path": "/videos/legal", "action": "archive", "target": id, "olderThanDays": 3650});
+    let [archive, deleting] = add_rules(&node, &archive);
+    let target = format!("/targets/{id}");
+    let node = restore_after(node, &bucket, |node| {
+        send(node, "PATCH", &target, &json!({"name": "changed"}));
+    });
+    assert!(!is_enabled(&node, &archive) && !is_enabled(&node, &deleting));
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_new_mirror_does_not_export_the_files_of_an_emptied_directory() {
     let ((node, bucket), partner) = (protected_node(), Bucket::start());
     let target = create(&node, "/targets", &partner.target());

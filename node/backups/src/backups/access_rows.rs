@@ -97,6 +97,11 @@ pub(crate) fn differing_rows(
     let (mut changed, same): (Vec<_>, Vec<_>) =
         rows_of(state).partition(|row| copies.remove(&row.key()) != Some(comparable(row.clone())));
     let ids: BTreeSet<_> = changed.iter().filter_map(resource_of).map(|one| one.id).collect();
+    let uses_changed =
+        |row: &Row| resource_of(row).is_some_and(|one| one.uses.iter().any(|id| ids.contains(id)));
+    // A rule that stops for its target counts as changed, since its files then fall to the rules above it.
+    let (users, same): (Vec<_>, Vec<_>) = same.into_iter().partition(uses_changed);
+    changed.extend(users);
     let has_changed = |kind| {
         let mut resources = changed.iter().chain(copies.values()).filter_map(resource_of);
         resources.any(|one| one.kind == kind)
@@ -107,7 +112,6 @@ pub(crate) fn differing_rows(
         // Retention rules exempt files from each other, and a provider gives its roles to each new person.
         (one.kind == ResourceKind::Retention && have_rules_changed)
             || (one.kind == ResourceKind::Provider && have_roles_changed)
-            || one.uses.iter().any(|id| ids.contains(id))
     };
     changed.extend(
         same.into_iter()
