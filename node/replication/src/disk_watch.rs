@@ -273,6 +273,11 @@ impl DiskJudge {
             let before = wait.time.filter(|_| !has_progressed).map(|time| time + elapsed);
             wait.time = before.or((activity.pending.load(Relaxed) > 0).then_some(Duration::ZERO));
         }
+        // A write may have counted as completed and as pending at once. In an idle group, no later one ends that wait.
+        let [durable, ..] = &mut self.waits;
+        if watch.activity(Class::Durable).pending.load(Relaxed) == 0 {
+            durable.time = None;
+        }
         self.failures.observe(&watch.failures, elapsed);
         self.failed_changes.observe(&watch.failed_changes, elapsed);
         let mut scores = watch.scores.iter().flatten();
@@ -352,6 +357,17 @@ mod tests {
         assert_eq!(judge.fault(), None, "a paused process is no stall");
         pass(&mut judge, &watch, DISK_STALL_MAX);
         assert_eq!(judge.fault(), Some(DiskFault::Stalled));
+    }
+
+    #[test]
+    fn a_write_that_is_seen_while_it_ends_is_no_stall() {
+        let (watch, mut judge) = (DiskWatch::default(), DiskJudge::default());
+        let ending = watch.begin(Operation::WriteLog, Subject::default());
+        watch.activity(Class::Durable).completed.fetch_add(1, Relaxed);
+        judge.observe(&watch, TICK);
+        drop(ending);
+        pass(&mut judge, &watch, 2 * DISK_STALL_MAX);
+        assert_eq!(judge.fault(), None);
     }
 
     #[test]
