@@ -231,6 +231,30 @@ fn a_person_who_leaves_loses_sessions_and_keys_and_may_return() {
 
 #[test]
 #[ignore = "needs slapd"]
+fn no_name_of_a_group_keeps_people_who_leave_from_being_closed() {
+    let (slapd, mut company) = Company::of_slapd(&[]);
+    company.server.allow_log("provider");
+    let escaped = r#"\#sales \<\"north\"\;\>"#;
+    slapd.add_group(escaped, &[Slapd::person("carl")]);
+    for (group, name, state) in [
+        (Slapd::group(escaped), NAME, "working"),
+        (format!("no attribute=x,{BASE}"), "bert", "failing"),
+    ] {
+        let both = [
+            rules(&json!({"group": group}))[0].take(),
+            rules(&json!({}))[0].take(),
+        ];
+        company.change(&json!({"rules": both}));
+        company.add_key(name);
+        slapd.change(&format!("dn: {}\nchangetype: delete", Slapd::person(name)));
+        company.refresh(204);
+        assert!(!company.admits_key(name));
+        assert_eq!(company.health()["state"], state);
+    }
+}
+
+#[test]
+#[ignore = "needs slapd"]
 fn the_node_notices_a_deleted_person_by_itself() {
     let (slapd, company) = Company::of_slapd(&[("TEST_HOUSEKEEPING_S", "1")]);
     company.add_key(NAME);
@@ -317,6 +341,7 @@ fn an_outage_is_reported_and_closes_nobody() {
     );
     slapd.start_again();
     company.token("bert");
+    company.refresh(204);
     assert_eq!(company.health()["state"], "working");
 
     for fault in [
@@ -325,6 +350,7 @@ fn an_outage_is_reported_and_closes_nobody() {
     ] {
         company.change(&fault);
         company.refresh(503);
+        assert_ne!(company.log_in("nobody", PERSON_PASSWORD).status, 200);
         assert!(company.admits_key(NAME));
         assert_eq!(company.health()["state"], "failing");
     }

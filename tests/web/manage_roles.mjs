@@ -3,8 +3,8 @@
 // The variable DIRECTORY has the fields of a provider, whose directory has `dora` in the group `staff`.
 
 import assert from "node:assert";
-import { HOSTILE, checkState, logIn, openWindow, press } from "./browser.mjs";
-import { entry, url } from "./files_customer.mjs";
+import { HOSTILE, checkState, logIn, openWindow, press, send } from "./browser.mjs";
+import { FILE_SCOPES, entry, url } from "./files_customer.mjs";
 import { openProfile } from "./login_steps.mjs";
 
 async function importPartners(admin) {
@@ -84,8 +84,23 @@ async function addDirectory(admin) {
   await checkState(person, "profile of a person in a directory");
 }
 
+/** The API accepts more than the form shows. */
+async function editRule(admin) {
+  const token = await admin.customer.tokenWith(`ftpaccount.create ftpaccount.update ${FILE_SCOPES}`);
+  const [{ id, rules }] = (await send("GET", `${url}/providers`, token)).items;
+  const rule = { group: rules[0].group, role: "Auditor", scopes: "", chroot: "/reports" };
+  await send("PATCH", `${url}/providers/${id}`, token, { rules: [rule] });
+  await admin.open("SSO and LDAP");
+  await entry(admin.page, "Company").click();
+  await admin.sees("/reports");
+  await admin.submit("Edit", { Folder: "/audit" });
+  await admin.sees("Auditor, /audit");
+  assert.equal((await send("GET", `${url}/providers/${id}`, token)).rules[0].scopes, "");
+}
+
 export async function manageRoles(admin) {
   await importPartners(admin);
   await editRole(admin);
   await addDirectory(admin);
+  await editRule(admin);
 }

@@ -199,7 +199,7 @@ impl DirectoryClient {
                     Ok((session, has_guids))
                 };
                 let begun = state.on_first_server(&directory, begin).await;
-                let (mut session, has_guids) = begun.map_err(|cause| unavailable(&cause))?;
+                let (mut session, has_guids) = begun.map_err(|cause| state.fail_recheck(cause))?;
                 for subject in subjects.iter().skip(results.len()) {
                     let found = in_time(session.find_subject(subject, has_guids)).await;
                     let is_broken = found.is_err();
@@ -230,10 +230,11 @@ impl DirectoryClient {
         let work = async move {
             let check = |mut session: Session| async move {
                 session.find_anybody().await?;
-                session.find_missing_group().await
+                // A group that the server refuses to look up must not keep those who have left from being closed.
+                Ok(session.find_missing_group().await.unwrap_or_else(Some))
             };
             let checked = state.on_first_server(&directory, check).await;
-            checked.map_err(|cause| unavailable(&cause))
+            checked.map_err(|cause| state.fail_recheck(cause))
         };
         self.run(work).await
     }
@@ -301,6 +302,15 @@ impl DirectoryClient {
 }
 
 impl ServerState {
+    /// Notes a fault that lasts until the next recheck.
+    ///
+    /// An outage already ends with the next login that gets a reply.
+    fn fail_recheck(&self, cause: String) -> Error {
+        let error = unavailable(&cause);
+        continue_fault(&mut self.health.lock().recheck_fault, Some(cause));
+        error
+    }
+
     /// Runs requests on one server after the other until one answers, and notes an outage if none does.
     async fn on_first_server<T, F: Future<Output = Result<T, String>>>(
         &self,

@@ -33,7 +33,6 @@ const WINDOWS_EPOCH_MS: i64 = 11_644_473_600_000;
 ///
 /// Other times are lockouts that end.
 const LOCKED_FOR_GOOD: &str = "000001010000Z";
-const DAY_MS: i64 = 86_400_000;
 
 /// Entry with the attributes that were asked for.
 #[derive(Debug)]
@@ -124,7 +123,7 @@ impl Entry {
         let positive = |attribute| self.number(attribute).filter(|number| *number > 0);
         let ends_ms = [
             positive("accountExpires").map(|ticks| ticks / 10_000 - WINDOWS_EPOCH_MS),
-            positive("shadowExpire").map(|days| days.saturating_mul(DAY_MS)),
+            positive("shadowExpire").map(|days| days.saturating_mul(calendar::DAY_MS)),
             self.texts("pwdEndTime").next().and_then(parse_time),
         ];
         let has_expired = ends_ms.into_iter().flatten().any(|end_ms| end_ms <= now_ms);
@@ -154,6 +153,8 @@ pub(crate) fn is_dn(text: &str) -> bool {
 }
 
 /// Returns a distinguished name (RFC 4514) in lower case, and with uniform spaces and escapes.
+///
+/// The result is a valid name too, by which a server finds the entry.
 pub(crate) fn normal_dn(dn: &str) -> String {
     let mut normal = Vec::new();
     let mut rest = dn.trim().as_bytes();
@@ -176,7 +177,7 @@ pub(crate) fn normal_dn(dn: &str) -> String {
             }
             other => other,
         };
-        if b",=+\\".contains(&byte) || byte.is_ascii_control() {
+        if br##",=+\#";<>"##.contains(&byte) || byte.is_ascii_control() {
             normal.extend(format!("\\{byte:02x}").bytes());
         } else {
             normal.push(byte);

@@ -47,13 +47,13 @@ export function roleText({ name, description }) {
 }
 
 /**
- * Returns the role that the values of a form name; an empty object for none.
+ * Returns the role that the values of a form name, in any letter case; an empty object for none.
  * @param {Collection} at
  * @param {Item} values
  * @returns {Item}
  */
 export function roleOf(at, { role }) {
-  return at.related.roles?.find(({ name }) => name === role) ?? {};
+  return at.related.roles?.find(({ name }) => name.toLowerCase() === role?.toLowerCase()) ?? {};
 }
 
 /**

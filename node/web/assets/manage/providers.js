@@ -9,6 +9,7 @@ import { roleName, roleOf, roleSetting } from "./account_roles.js";
 import { LIMITS } from "./common_settings.js";
 import { DIRECTORY_WORDS, directorySettings, testDirectory } from "./directories.js";
 import { folderRightsSettings, withRootRights } from "./folders.js";
+import { isEmpty } from "./resource_settings.js";
 import { wordsOf } from "./resource_words.js";
 import { rowsControl } from "./rows_control.js";
 import { accountScopesSetting } from "./scopes.js";
@@ -130,7 +131,10 @@ function rulesControl(at) {
     RULES_MAX_COUNT,
     (body, values, rule) => {
       const shown = ruleSettings(at, rule).map(({ name }) => name);
-      const kept = Object.entries(rule ?? {}).filter(([name]) => !shown.includes(name));
+      // An empty value takes away what the role gives, but looks in the form like a missing one.
+      const isKept = (/** @type {[string, unknown]} */ [name, value]) =>
+        !shown.includes(name) || (values.role && isEmpty(value));
+      const kept = Object.entries(rule ?? {}).filter(isKept);
       return { ...Object.fromEntries(kept), ...withRootRights(body, values) };
     },
   );
@@ -176,7 +180,13 @@ export const PROVIDERS = {
       { ...oidc, name: "clientSecret", type: "password", isSecret: true, isNarrow: true, hint: secretHint },
       ...(directory?.connection ?? []),
       site.isOperator && { name: "consoleUrl", isRequired: true, initial: location.origin },
-      { name: "rules", control: rulesControl(at), initial: [undefined], show: (rules) => rules.map(ruleText) },
+      {
+        name: "rules",
+        control: rulesControl(at),
+        initial: [undefined],
+        toForm: ({ rules }) => rules.map((/** @type {Item} */ rule) => ({ ...rule, role: roleOf(at, rule).name ?? rule.role })),
+        show: (rules) => rules.map(ruleText),
+      },
       directory?.test,
       { ...oidc, name: "nameClaim", placeholder: "preferred_username", fold: "more", isNarrow: true },
       { ...oidc, name: "groupsClaim", placeholder: "groups", fold: "more", isNarrow: true },

@@ -52,7 +52,7 @@ function applying(settings, item) {
 }
 
 /** @param {any} value */
-function isEmpty(value) {
+export function isEmpty(value) {
   return value === undefined || value === null || value === "" || (Array.isArray(value) && value.length === 0);
 }
 
