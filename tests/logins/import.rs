@@ -163,3 +163,16 @@ fn an_import_has_the_limits_of_its_caller() {
     );
     assert_eq!(account_named(&server, NAME)["chroot"], "/sales/partners/anna");
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_preview_refuses_accounts_that_are_too_large_for_one_change() {
+    let server = Server::start();
+    let patterns = Vec::from_iter((0..30).map(|number| format!("{number:0120}")));
+    let names = json!({"allowedNames": patterns, "deniedNames": patterns});
+    send(&server, "PATCH /roles/device", &names, 200);
+    let rows: String = (0..1000).map(|number| format!("\np{number}")).collect();
+    let file = format!("username{rows}");
+    let refusal = import(&server, "role=device&dryRun=true", file.as_bytes(), 400);
+    assert!(text(&refusal["detail"]).contains("split the file"), "{refusal}");
+}

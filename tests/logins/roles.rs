@@ -1,6 +1,7 @@
 //! Tests of roles: their assignment, their edits, and what an editor may do.
 
 use filegrid_harness::identity_provider::{self, SETTINGS};
+use filegrid_harness::poll;
 use filegrid_harness::sftp::own_key;
 
 use super::providers::sign_on;
@@ -198,6 +199,72 @@ fn a_role_leads_no_account_into_the_directory_of_another() {
     let fields = json!({"Username": "beta", "RsaKey": own_key(), "Role": "partner"});
     send_as(&server, &manager, "POST /ftpaccounts/create", &fields, 200);
     assert_eq!(account_named(&server, "beta")["chroot"], "/sales/partners/beta");
+}
+
+#[test]
+fn a_personal_root_is_the_accounts_own_by_each_way() {
+    let server = Server::start();
+    let joining = json!({"Role": "partner", "Chroot": "/partners/{name}"});
+    create(&server, "acme", json!({"AccessRights": "RW", "Chroot": "/old"}));
+    assert_eq!(change(&server, "acme", joining)["chroot"], "/partners/acme");
+    let above =
+        json!({"Username": "partners", "RsaKey": own_key(), "Role": "colleague", "Chroot": "/{name}"});
+    send(&server, "POST /ftpaccounts/create", &above, 409);
+    create(&server, "partner", above);
+
+    let account = json!({"role": "partner", "chroot": "/partners/{name}", "rsaKey": own_key()});
+    let mut document = json!({"accounts": {"beta": account}});
+    for name in ["beta", "gamma", "gamma"] {
+        document["accounts"]["beta"]["username"] = name.into();
+        send(&server, "PUT /configurations/c", &document, 200);
+    }
+    assert_eq!(account_named(&server, "gamma")["chroot"], "/partners/beta");
+}
+
+#[test]
+fn a_change_of_one_field_keeps_what_the_role_gives() {
+    let server = Server::start();
+    let rights = json!(["list", "download", "upload"]);
+    let role = json!({"name": "camera", "rights": rights, "chroot": "/", "trustCloseNotify": true});
+    let shown = send(&server, "POST /roles", &role, 201)["accessRights"].take();
+    let repeated = json!({"accessRights": shown, "description": "doors"});
+    assert_eq!(
+        send(&server, "PATCH /roles/camera", &repeated, 200)["rights"],
+        rights
+    );
+    for note in ["front", "back"] {
+        let document =
+            json!({"accounts": {"door": {"role": "camera", "rsaKey": own_key(), "description": note}}});
+        send(&server, "PUT /configurations/c", &document, 200);
+        assert_eq!(account_named(&server, "door")["trustCloseNotify"], true);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_change_that_waits_for_its_hash_undoes_no_edit_of_the_role() {
+    let server = &Server::start();
+    let id = create(server, "acme", json!({"Role": "partner"}))["id"].take();
+    let ask = |method, route, fields: Value| server.ask(&server.token, method, route, &fields).status;
+    std::thread::scope(|scope| {
+        for number in 0..12 {
+            let fields = json!({"Username": format!("p{number}"), "Password": PASSWORD, "Role": "device"});
+            scope.spawn(move || ask("POST", "/ftpaccounts/create", fields));
+        }
+        poll(|| send(server, "GET /ftpaccounts", NONE, 200)[1].is_object());
+        let count = send(server, "GET /ftpaccounts", NONE, 200)
+            .as_array()
+            .unwrap()
+            .len();
+        let fields = json!({"Id": id, "Password": PASSWORD, "Rights": ["list"]});
+        let waiting = scope.spawn(move || ask("PATCH", "/ftpaccounts", fields));
+        poll(|| send(server, "GET /ftpaccounts", NONE, 200)[(count + 1).min(12)].is_object());
+        let closing = json!({"folders": [{"name": "out", "rights": []}]});
+        send(server, "PATCH /roles/partner", &closing, 200);
+        assert!([200, 409].contains(&waiting.join().unwrap()));
+    });
+    let account = account_named(server, "acme");
+    assert_eq!(account["folders"], json!([{"name": "out", "rights": []}]));
 }
 
 #[test]

@@ -117,6 +117,8 @@ pub(crate) const ROLE_NAME_MAX_BYTES: usize = 64;
 pub(crate) const IMPORT_ROWS_MAX_COUNT: usize = 1000;
 /// Longest file of an import: room for an RSA key in each row, and half of what a command holds.
 pub(crate) const IMPORT_MAX_BYTES: usize = 2 << 20;
+/// Size of its accounts with the values of their roles. The rest of the command is room for the hashes.
+pub(crate) const IMPORTED_ACCOUNTS_MAX_BYTES: usize = 3 << 20;
 /// Accounts that follow an edit in one command.
 ///
 /// Each command copies the association's index of accounts.

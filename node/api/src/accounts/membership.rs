@@ -3,7 +3,7 @@
 //! The usual checks run between the two steps, so a role lets nobody give more than a plain request could.
 
 use std::borrow::Cow;
-use std::collections::HashSet;
+use std::collections::BTreeSet;
 
 use filegrid_auth::Principal;
 use filegrid_base::error::Error;
@@ -35,12 +35,12 @@ impl<'a> MembershipJson<'a> {
 
 /// Roots and folders of an association's accounts.
 ///
-/// A role must not lead a further account into one of them.
+/// A role must not give a further account one of them, or a directory above one.
 pub(crate) struct TakenPaths<'a> {
     pub(crate) registry: &'a Registry,
     pub(super) association: AssociationId,
     /// Read at the first claim, which most requests never make.
-    paths: Option<HashSet<Cow<'a, str>>>,
+    paths: Option<BTreeSet<Cow<'a, str>>>,
 }
 
 impl<'a> TakenPaths<'a> {
@@ -52,29 +52,12 @@ impl<'a> TakenPaths<'a> {
         }
     }
 
-    fn claim(&mut self, field: &str, path: String) -> Result<(), Error> {
-        let paths = self.paths.get_or_insert_with(|| {
-            self.registry
-                .accounts_of(self.association)
-                .flat_map(|account| paths_of(account))
-                .map(Cow::Borrowed)
-                .collect()
-        });
-        if paths.insert(path.into()) {
-            return Ok(());
-        }
-        Err(Error::Conflict(format!(
-            "{field}: another account has the directory that the role gives to this name; choose another name or \
-             directory"
-        ))
-        .with(ErrorCode::Conflict.at(field)))
-    }
-
-    /// Claims the personal folders of a role that an account with this name is to get.
-    pub(crate) fn claim_folders(
+    /// Claims the personal folders of a role, and a personal root, for a new or an existing account.
+    pub(crate) fn claim(
         &mut self,
         role: &Role,
         membership: &Membership,
+        root: Option<&str>,
         account: Option<&Account>,
     ) -> Result<(), Error> {
         let mut grant = role.grant.clone();
@@ -83,11 +66,34 @@ impl<'a> TakenPaths<'a> {
             .folders
             .retain(|folder| !is_overridden(folder.name.trim_matches('/')));
         let personal = grant.personal_folders(&TreePath::root(), &membership.directory_name);
-        let mut personal = personal.map_err(|reason| Error::BadRequest(format!("Username: {reason}")))?;
-        personal.retain(|path| account.is_none_or(|account| paths_of(account).all(|own| own != path)));
-        personal
-            .into_iter()
-            .try_for_each(|path| self.claim("Folders", path))
+        let personal = personal.map_err(|reason| Error::BadRequest(format!("Username: {reason}")))?;
+        let mut wanted: Vec<_> = personal.into_iter().map(|path| ("Folders", path)).collect();
+        wanted.extend(root.map(|root| ("Chroot", root.to_owned())));
+        let is_own = |path: &str| account.is_some_and(|account| paths_of(account).any(|own| own == path));
+        wanted.retain(|(_, path)| !is_own(path));
+        if wanted.is_empty() {
+            return Ok(());
+        }
+        let taken = self.paths.get_or_insert_with(|| {
+            self.registry
+                .accounts_of(self.association)
+                .flat_map(|account| paths_of(account))
+                .map(Cow::Borrowed)
+                .collect()
+        });
+        for (field, path) in &wanted {
+            // The character `0` follows the slash.
+            let mut below = taken.range(Cow::from(format!("{path}/"))..Cow::from(format!("{path}0")));
+            if taken.contains(path.as_str()) || below.any(|other| !is_own(other)) {
+                return Err(Error::Conflict(format!(
+                    "{field}: another account has the directory that the role gives to this name, or one below it; \
+                     choose another name or directory"
+                ))
+                .with(ErrorCode::Conflict.at(field)));
+            }
+        }
+        taken.extend(wanted.into_iter().map(|(_, path)| Cow::Owned(path)));
+        Ok(())
     }
 }
 
@@ -158,31 +164,41 @@ impl Assignment {
             .ok_or_else(|| missing_field("Username"))?;
         let name = old.map_or(username, directory_name);
         let assignment = Self::new(taken.registry, role, name, request.named_fields()?)?;
-        taken.claim_folders(&assignment.role, &assignment.membership, old)?;
         // A role only proposes the root. Otherwise its edit would separate accounts from their files.
         let own = request.chroot.take().or(old.map(|old| old.chroot.clone()));
         let is_proposed = own.is_none();
         request.chroot = own.or(assignment.role.grant.chroot.clone());
-        if let Some(pattern) =
-            (request.chroot.as_ref()).filter(|path| is_proposed || path.contains(NAME_PLACEHOLDER))
+        let is_personal = assignment.name_root(request)?;
+        if let Some(caller) = caller.filter(|_| is_proposed)
+            && let Some(root) = &mut request.chroot
         {
-            let root = path_for(&TreePath::root(), pattern, name);
-            let root = root.map_err(|reason| Error::BadRequest(format!("Username: {reason}")))?;
-            let below = caller.filter(|_| is_proposed);
-            let root = below.map_or(Ok(root.clone()), |caller| parse_root(caller, "Chroot", &root))?;
-            // The name of an existing account gets the plainer refusal of the registry.
-            let state = taken.registry.association_state(taken.association);
-            if pattern.contains(NAME_PLACEHOLDER)
-                && state.and_then(|state| state.account_named(name)).is_none()
-            {
-                taken.claim("Chroot", root.clone())?;
-            }
-            request.chroot = Some(root);
+            *root = parse_root(caller, "Chroot", root)?;
+        }
+        // The name of an existing account gets the plainer refusal of the registry.
+        let state = taken.registry.association_state(taken.association);
+        let namesake = state.and_then(|state| state.account_named(&assignment.membership.directory_name));
+        if old.is_some() || namesake.is_none() {
+            let root = request.chroot.as_deref().filter(|_| is_personal);
+            taken.claim(&assignment.role, &assignment.membership, root, old)?;
         }
         if !assignment.membership.overrides.contains("accessRights") {
             request.access_rights = Some(assignment.granted.access);
         }
         Ok(Some(assignment))
+    }
+
+    /// Replaces `{name}` in the root of a request. Returns true if the root has it.
+    fn name_root(&self, request: &mut AccountRequest) -> Result<bool, Error> {
+        let Some(root) = request
+            .chroot
+            .as_mut()
+            .filter(|root| root.contains(NAME_PLACEHOLDER))
+        else {
+            return Ok(false);
+        };
+        let named = path_for(&TreePath::root(), root, &self.membership.directory_name);
+        *root = named.map_err(|reason| Error::BadRequest(format!("Username: {reason}")))?;
+        Ok(true)
     }
 
     /// Gives a new account the role's values, except for the fields and folders of its request.
@@ -233,12 +249,18 @@ impl RoleChange {
         };
         let role = find_role(registry, account.association, &name)?;
         let assignment = Assignment::new(registry, role, directory_name(account), request.named_fields()?)?;
-        if account.role() == Some(&assignment.role.name) {
-            return Ok(Self::Stays(assignment));
+        let is_personal = assignment.name_root(request)?;
+        let stays = account.role() == Some(&assignment.role.name);
+        if is_personal || !stays {
+            let root = request.chroot.as_deref().filter(|_| is_personal);
+            let mut taken = TakenPaths::new(registry, account.association);
+            taken.claim(&assignment.role, &assignment.membership, root, Some(account))?;
         }
-        let mut taken = TakenPaths::new(registry, account.association);
-        taken.claim_folders(&assignment.role, &assignment.membership, Some(account))?;
-        Ok(Self::Joins(assignment))
+        Ok(if stays {
+            Self::Stays(assignment)
+        } else {
+            Self::Joins(assignment)
+        })
     }
 
     /// Adds the values of a new role to a change.
@@ -307,6 +329,12 @@ impl RoleChange {
             new: assignment.map(|assignment| assignment.membership),
         };
         if step.old != step.new || (step.new.is_some() && before != after) {
+            // The change has all folders as they were read, and must not undo a later edit of the role.
+            if step.new.is_some() && change.file_rights.folders.is_some() {
+                change
+                    .logins
+                    .insert(0, LoginChange::ExpectVersion(account.version));
+            }
             change.logins.push(LoginChange::Membership(Box::new(step)));
         }
     }

@@ -262,6 +262,8 @@ impl Api {
         let association = account.association;
         let binding = self.binding(&principal, &account, &mut request)?;
         let password_hash = request.hash_password(&self.registrar, association).await?;
+        // An edit of its role may have changed the account during the hash.
+        let account = self.controlled_account(&principal, id)?;
         let role = RoleChange::of(&self.registrar.current(), &account, &mut request)?;
         let mut change = request.into_change(password_hash, &account.logins)?;
         // With a role, its next editor gives the account further rights.

@@ -23,6 +23,9 @@ use super::parse_root;
 use super::restrictions::{protocols_edit, time_edit};
 use crate::request::body;
 
+/// Stands for the slow hash of a new password while a plan is checked.
+pub(super) const PENDING_HASH: &str = "$pending";
+
 /// Fields of a new or changed account. An absent field is `None`, or keeps its value.
 ///
 /// The case of the names does not matter, so that `/admin` can begin them with a small letter.

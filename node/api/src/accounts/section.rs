@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::checks::{check_change, check_new};
 use super::folders::{refuse_opening, refuse_redirection};
 use super::membership::TakenPaths;
-use super::request::AccountRequest;
+use super::request::{AccountRequest, PENDING_HASH};
 use super::{CallerGuards, Creator, FileRightsJson, RestrictionsJson};
 use crate::configurations::section::{Draft, Section, SectionContext, WantedObject, foreign_row};
 use crate::request::field_names::field_names;
@@ -24,8 +24,6 @@ use crate::response::to_json;
 use crate::strip_root;
 
 const PASSWORD: &str = "password";
-/// Stands for the hash of a new password until the plan is applied: a hash takes tens of milliseconds.
-const PENDING_HASH: &str = "$pending";
 
 /// Section `accounts`. The name of an account is its default `username`.
 pub(crate) struct AccountSection;
@@ -226,7 +224,8 @@ fn draft(context: &SectionContext<'_>, mut object: WantedObject<'_>) -> Result<D
             let guards = CallerGuards::of(object.planned, principal)?;
             let change = AccountChange {
                 // An old account keeps its trust unless the document has the field.
-                trust_close_notify: trust_close_notify.or(old.trust_close_notify.map(|_| false)),
+                trust_close_notify: trust_close_notify
+                    .or(old.trust_close_notify.and(Some(account.trust_close_notify))),
                 ..replacement(old, account, password_hash)
             };
             check_change((principal, &guards), old, &change)?;

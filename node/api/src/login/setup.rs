@@ -61,8 +61,8 @@ pub fn setup_url(
     let state = find_association(&registry, association)?;
     if let Some(account) = state.accounts().find(|account| account.is_manager()) {
         return Err(Error::Conflict(format!(
-            "the association already has the administrator {:?}; give that account a new password, or create another \
-             account with the role administrator",
+            "the account {:?} already has management scopes; create an account with the role administrator, or give \
+             an administrator a new password",
             account.username
         )));
     }

@@ -5,9 +5,12 @@ use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{Party, Slice};
 use filegrid_common::limits::DESCRIPTION_MAX_BYTES;
-use filegrid_common::registry::{Account, Grant, Registry, RegistryCommand, Resource, ResourceKind, Role};
+use filegrid_common::registry::{
+    Access, Account, Grant, Registry, RegistryCommand, Resource, ResourceKind, Role,
+};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
+use serde_json::Value;
 
 use crate::accounts::membership::TakenPaths;
 use crate::accounts::{CallerGuards, opens_files};
@@ -47,6 +50,11 @@ pub(super) struct RoleEdit {
     pub(super) changed_accounts: usize,
 }
 
+/// Returns the access right that responses show, also for a grant of single rights.
+pub(super) fn shown_access(grant: &Grant) -> Option<Access> {
+    grant.access_rights.or(grant.rights.map(Access::from))
+}
+
 /// Returns a role after a request, in which a missing field keeps its `old` value and null removes it.
 pub(super) fn parse_role(old: Option<&Role>, mut request: Vec<u8>) -> Result<Role, Error> {
     normalize::<Header>(&mut request);
@@ -54,12 +62,9 @@ pub(super) fn parse_role(old: Option<&Role>, mut request: Vec<u8>) -> Result<Rol
     let request: Fields = parse_exactly("the body", &request)?;
     let mut fields = old.map(write_fields).transpose()?.unwrap_or_default();
     // As in an account, a new access right replaces single rights, which would otherwise hide it.
-    let is_new = |name| {
-        request
-            .get(name)
-            .is_some_and(|value| Some(value) != fields.get(name))
-    };
-    if is_new("accessRights") && !request.contains_key("rights") {
+    let access = old.and_then(|old| shown_access(&old.grant));
+    let is_new = |value: &Value| Access::deserialize(value).ok() != access;
+    if request.get("accessRights").is_some_and(is_new) && !request.contains_key("rights") {
         fields.remove("rights");
     }
     merge(&mut fields, request);
@@ -101,7 +106,7 @@ pub(super) fn parse_role(old: Option<&Role>, mut request: Vec<u8>) -> Result<Rol
 /// Returns the removed folders in which the rights on the root allow more than the folder did.
 pub(super) fn opened_folders(old: &Role, new: &Role) -> Result<Vec<String>, Error> {
     let after = new.values_for(SAMPLE_NAME)?;
-    let on_root = after.file_rights.rights.unwrap_or_else(|| after.access.into());
+    let on_root = after.file_rights.on_root(after.access);
     let is_removed = |name: &str| after.file_rights.folders.iter().all(|folder| folder.name != name);
     let folders = old.values_for(SAMPLE_NAME)?.file_rights.folders.into_iter();
     let opened = folders.filter(|folder| {
@@ -238,7 +243,7 @@ impl Api {
         let Some(mut change) = role.correction(account)? else {
             return Ok(false);
         };
-        taken.claim_folders(role, membership, Some(account))?;
+        taken.claim(role, membership, None, Some(account))?;
         let is_opening = opens_files(&change, &account.logins);
         self.check_update(caller, account, &mut change, is_opening)?;
         taken.registry.resolve(&RegistryCommand::UpdateAccount {

@@ -13,7 +13,7 @@ use filegrid_auth::{Principal, Scope};
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{Party, Slice};
 use filegrid_base::page::Page;
-use filegrid_common::registry::{Access, FileRights, ObjectId, Registry, Role};
+use filegrid_common::registry::{FileRights, ObjectId, Registry, Role};
 use filegrid_dav::limits::REQUEST_BODY_MAX_BYTES;
 use filegrid_http::exchange::Exchange;
 use filegrid_tree::AssociationId;
@@ -90,7 +90,7 @@ async fn describe(
         fields.extend(write_fields(&FileRightsJson::new(&rights, show))?);
         fields.extend(write_fields(&json!({
             "id": id,
-            "accessRights": role.grant.access_rights.or(role.grant.rights.map(Access::from)),
+            "accessRights": edit::shown_access(&role.grant),
             "builtIn": Role::built_in(&role.name).is_some(),
             "accounts": counts.get(role.name.as_str()).unwrap_or(&0),
         }))?);

@@ -62,6 +62,22 @@ impl AccountLogins {
         person.is_some_and(|person| person.issuer != DIRECTORY_ISSUER)
     }
 
+    /// Returns them without the times of logins, and without the codes that logins use up.
+    #[must_use]
+    pub fn without_uses(mut self) -> Self {
+        if let Some(totp) = &mut self.totp {
+            totp.last_step = 0;
+            totp.recovery_hashes.clear();
+        }
+        for password in &mut self.app_passwords {
+            password.last_used_at = None;
+        }
+        if let Some(person) = &mut self.identity {
+            person.confirmed_at = person.confirmed_at.and(Some(0));
+        }
+        self
+    }
+
     /// Returns the link that sets the password, unless it has expired at a time in Unix milliseconds.
     #[must_use]
     pub fn open_invitation(&self, now_ms: i64) -> Option<&Invitation> {
@@ -164,20 +180,11 @@ impl Row {
     /// Returns the row without what a login changes, so that only other settings make two rows differ.
     #[must_use]
     pub fn without_logins(mut self) -> Self {
-        let Self::Account(account) = &mut self else {
-            return self;
-        };
-        account.last_login_at = None;
-        // A login replaces an imported hash, and uses codes up. A new password or factor also changes `version`.
-        account.password_hash = None;
-        if let Some(totp) = &mut account.logins.totp {
-            (totp.last_step, totp.recovery_hashes) = (0, Vec::new());
-        }
-        for password in &mut account.logins.app_passwords {
-            password.last_used_at = None;
-        }
-        if let Some(person) = &mut account.logins.identity {
-            person.confirmed_at = person.confirmed_at.and(Some(0));
+        if let Self::Account(account) = &mut self {
+            account.last_login_at = None;
+            // A login replaces an imported hash. A new password also changes `version`.
+            account.password_hash = None;
+            account.logins = std::mem::take(&mut account.logins).without_uses();
         }
         self
     }

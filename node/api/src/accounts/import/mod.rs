@@ -19,20 +19,18 @@ use serde::Serialize;
 use self::sheet::{LineFault, Row};
 use super::checks::{Creator, check_new};
 use super::membership::{TakenPaths, find_role};
-use super::request::{AccountRequest, unknown_password};
+use super::request::{AccountRequest, PENDING_HASH, unknown_password};
 use crate::admin::{Admin, association_key, find_association};
 use crate::folder_creator::new_folders;
 use crate::grants::wait_for_history;
-use crate::limits::IMPORT_MAX_BYTES;
+use crate::limits::{IMPORT_MAX_BYTES, IMPORTED_ACCOUNTS_MAX_BYTES};
 use crate::request::query;
-use crate::response::problem_with_errors;
+use crate::response::{problem_with_errors, to_json};
 use crate::{Api, FolderCreator, shown_root};
 
 /// Parameters of the route.
 pub(crate) const IMPORT_QUERY: &[&str] = &["role", "dryRun"];
 
-/// Stands for the hash of a password while the rows are checked.
-const PENDING_HASH: &str = "$pending";
 /// Passwords that wait for their hash at a time, so that the threads never idle.
 const HASHES_COUNT: usize = 4;
 
@@ -75,6 +73,8 @@ struct Import<'a> {
     /// `None` for the operator.
     caller: Option<&'a Principal>,
     accounts: Vec<PlannedAccount>,
+    /// Size of those accounts as JSON.
+    accounts_bytes: usize,
     result: ImportJson,
     faults: Vec<LineFault>,
 }
@@ -96,6 +96,7 @@ impl<'a> Import<'a> {
             association,
             caller,
             accounts: Vec::new(),
+            accounts_bytes: 0,
             result: ImportJson::default(),
             faults: Vec::new(),
         };
@@ -163,6 +164,12 @@ impl<'a> Import<'a> {
                 }
                 other => other?,
             }
+            if self.accounts_bytes > IMPORTED_ACCOUNTS_MAX_BYTES {
+                let detail =
+                    "the accounts are too large for one import; split the file before this line".to_owned();
+                self.faults.push(LineFault { line, detail });
+                break;
+            }
         }
         Ok(())
     }
@@ -213,6 +220,7 @@ impl<'a> Import<'a> {
             chroot: shown.unwrap_or_else(|| account.chroot.clone()),
             awaits_invitation,
         });
+        self.accounts_bytes += to_json(&account)?.len();
         self.accounts.push(PlannedAccount { account, password });
         Ok(())
     }

@@ -58,7 +58,7 @@ pub(super) fn apply(account: &mut Account, change: &LoginChange) -> Result<(), R
     match change {
         LoginChange::ExpectVersion(version) if *version == account.version => {}
         LoginChange::ExpectVersion(_) => {
-            let reason = "the account was changed at the same time; log in again";
+            let reason = "the account was changed at the same time; repeat the request, or log in again";
             return Err(RegistryError::Conflict(reason.to_owned()));
         }
         LoginChange::Scopes(scopes) => logins.scopes = *scopes,
