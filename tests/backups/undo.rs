@@ -6,7 +6,7 @@ use filegrid_harness::{Server, until};
 use serde_json::{Value, json};
 
 use super::protection::ctl;
-use super::requests::{assert_present, download, items, moment, put, put_many, send};
+use super::requests::{assert_present, download, items, moment, pause, put, put_many, send};
 
 fn start() -> Server {
     let node = Server::start();
@@ -80,6 +80,36 @@ fn a_deleted_directory_returns_before_its_replaced_files() {
         (&json!(2), &json!("/blocked"))
     );
     assert_present(&node, &["/books/2026/a", "/books/b", "/blocked/new"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_undo_names_each_entry_that_it_leaves_and_spares_later_work() {
+    let node = start();
+    put(&node, &["/in/monday", "/ledger"]);
+    let mut bob = Ftp::login_as(&node, "bob");
+    let nightly = accident_of(&node.keys()[1]);
+    let request = accident_of("bob");
+    for next in ["/in/tuesday", "/today"] {
+        node.call("/api/delete", json!({"Filelist": ["/in"]}));
+        put(&node, &[next]);
+    }
+    let undone = send(&node, "POST", "/bin/undo", &nightly);
+    assert!(
+        undone["restored"] == 1 && undone["failed"][0]["path"] == "/in",
+        "{undone}"
+    );
+
+    for path in ["/ledger", "/ledger", "/today"] {
+        bob.upload(&format!("STOR {path}"), b"garbage");
+    }
+    assert_eq!(send(&node, "POST", "/bin/undo", &request)["restored"], 2);
+    assert_present(&node, &["/in/monday", "/ledger", "/today"]);
+    pause(2);
+    node.put("/ledger", b"edited");
+    let repeated = send(&node, "POST", "/bin/undo", &request);
+    assert_eq!(download(&node, &node.token, "/ledger"), "edited");
+    assert_eq!(repeated["failed"][0]["path"], "/ledger");
 }
 
 #[test]

@@ -4,6 +4,7 @@
 //! paths come first, so a deleted directory returns before the files that had left it earlier.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 
 use filegrid_base::error::Error;
 use filegrid_tree::{DeletionKind, Row, Spare, TreePath};
@@ -15,6 +16,8 @@ use crate::{BinItem, UserBin};
 const PAGE_COUNT: usize = 5000;
 /// Restores in flight, which share their flushes.
 const RESTORES_MAX_COUNT: usize = 64;
+/// Time by which the version of a file can follow the deletion of the file that it has replaced.
+const REPLACEMENT_MAX_MS: i64 = 1000;
 
 /// Entries of an accident.
 pub struct Accident<'a> {
@@ -22,6 +25,35 @@ pub struct Accident<'a> {
     pub deleted_by: &'a str,
     /// Its beginning in Unix milliseconds.
     pub since_ms: i64,
+}
+
+impl Accident<'_> {
+    /// Returns true for a file that was written after the beginning.
+    fn has_written(&self, item: &BinItem) -> bool {
+        item.version >= Some(version_at(self.since_ms))
+    }
+}
+
+fn version_at(time_ms: i64) -> u64 {
+    time_ms.max(0).unsigned_abs().saturating_mul(1000)
+}
+
+/// Entries of an accident at one path.
+struct PathEntries {
+    oldest: BinItem,
+    /// A later one that may have files from before the accident.
+    later: Option<BinItem>,
+    /// Time of the last deletion in Unix milliseconds.
+    last_ms: i64,
+}
+
+impl PathEntries {
+    fn add_older(&mut self, item: BinItem, accident: &Accident<'_>) {
+        let later = std::mem::replace(&mut self.oldest, item);
+        if !accident.has_written(&later) {
+            self.later = Some(later);
+        }
+    }
 }
 
 /// What happens to an entry.
@@ -61,9 +93,10 @@ impl UserBin<'_> {
             let deeper = oldest.split_off(&(depth + 1, TreePath::root()));
             let level = stream::iter(std::mem::replace(&mut oldest, deeper).into_values());
             let mut results = level
-                .map(async |item| (self.undo_entry(&item, accident, is_preview).await, item))
+                .map(async |found| (self.undo_entry(&found, accident, is_preview).await, found))
                 .buffered(RESTORES_MAX_COUNT);
-            while let Some((result, item)) = results.next().await {
+            while let Some((result, found)) = results.next().await {
+                let item = found.oldest;
                 match result {
                     Ok(undone) => entries.extend(undone.map(|undone| (item, undone))),
                     Err(error) if matches!(error.plain(), Error::Unavailable { .. } | Error::Fenced) => {
@@ -71,6 +104,9 @@ impl UserBin<'_> {
                     }
                     Err(error) => entries.push((item, Undone::Failed(error))),
                 }
+                let reason = "an earlier entry has the same path; restore this one to another path";
+                let passed_over = Undone::Failed(Error::Conflict(reason.to_owned()));
+                entries.extend(found.later.map(|later| (later, passed_over)));
             }
         }
         Ok(UndoPage { entries, last })
@@ -81,7 +117,7 @@ impl UserBin<'_> {
         &self,
         accident: &Accident<'_>,
         after: Option<TreePath>,
-    ) -> Result<BTreeMap<(usize, TreePath), BinItem>, Error> {
+    ) -> Result<BTreeMap<(usize, TreePath), PathEntries>, Error> {
         let (after, mut oldest, mut position) =
             (after.map(|path| (path.depth(), path)), BTreeMap::new(), None);
         while let Some(items) = self.next(&mut position, usize::MAX).await? {
@@ -96,7 +132,16 @@ impl UserBin<'_> {
                     && item.deletion.kind != DeletionKind::Spare(Spare::Unconfirmed)
                     && Some(&key) > after.as_ref()
                 {
-                    oldest.insert(key, item);
+                    match oldest.entry(key) {
+                        Entry::Occupied(known) => PathEntries::add_older(known.into_mut(), item, accident),
+                        Entry::Vacant(free) => {
+                            free.insert(PathEntries {
+                                last_ms: item.deletion.time_ms,
+                                oldest: item,
+                                later: None,
+                            });
+                        }
+                    }
                 }
                 if oldest.len() > PAGE_COUNT {
                     oldest.pop_last();
@@ -109,20 +154,26 @@ impl UserBin<'_> {
     /// Returns `None` for a version from the accident itself whose path has an earlier file again.
     async fn undo_entry(
         &self,
-        item: &BinItem,
+        found: &PathEntries,
         accident: &Accident<'_>,
         is_preview: bool,
     ) -> Result<Option<Undone>, Error> {
+        let item = &found.oldest;
         self.files.pace().await?;
         let undone = match self.files.visible_row(&self.old_path(&item.id)?)? {
-            Some(Row::File(present)) => {
-                let is_of_accident =
-                    item.version >= Some(accident.since_ms.max(0).unsigned_abs().saturating_mul(1000));
-                if is_of_accident && item.version > Some(present.version) {
+            Some(Row::File(present)) if accident.has_written(item) => {
+                if item.version > Some(present.version) {
                     return Ok(None);
+                }
+                // The entry may be the accident's own garbage, and the file a good edit after an earlier undo.
+                if present.version > version_at(found.last_ms + REPLACEMENT_MAX_MS) {
+                    let reason =
+                        "it was written after that time, and a later file has its path; compare the two";
+                    return Err(Error::Conflict(reason.to_owned()));
                 }
                 Undone::Replaced
             }
+            Some(Row::File(_)) => Undone::Replaced,
             Some(Row::Dir(_)) if item.deletion.kind != DeletionKind::Emptied => {
                 let reason = "a directory has its path; move that away, and undo again";
                 return Err(Error::Conflict(reason.to_owned()));
