@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use filegrid_harness::ftp::PASSWORD;
 use filegrid_harness::{Server, poll};
 use serde_json::{Value, json};
 
@@ -155,4 +156,25 @@ fn a_changed_webhook_stops() {
         send(node, "PATCH", &changed, &json!({"paths": ["/further/*"]}));
     });
     assert!(!is_enabled(&node, &changed) && is_enabled(&node, &same));
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_token_of_a_lost_account_opens_no_account_with_its_id() {
+    let bucket = Bucket::start();
+    let mut node = Server::start();
+    node.allow_log("backup");
+    protect(&node, &bucket);
+    bucket.refuse(|key, _| Saved::by(key).is_some());
+    let id = node.add_account("lost", PASSWORD, "/lost", "RW");
+    let login = json!({"username": "lost", "password": PASSWORD});
+    let token = node.ask("", "POST", "/apiaccess/login", &login).json()["token"].take();
+    let kit = RecoveryKit::new(&node, &bucket);
+    drop(node);
+    bucket.refuse(|_, _| false);
+
+    let node = kit.recover();
+    assert_eq!(node.add_account("new", PASSWORD, "/new", "RW"), id);
+    let me = node.ask(token.as_str().unwrap(), "GET", "/me", &Value::Null);
+    assert_eq!(me.status, 401);
 }

@@ -98,6 +98,7 @@ fn a_server_of_the_past_undoes_nothing_and_revives_no_password() {
     node.call("/api/delete", json!({"Filelist": ["/deleted"]}));
     node.empty_bin();
     node.delete_account(4);
+    let later_id = node.add_account("emil", PASSWORD, "/", "RW");
     send(
         &node,
         "PATCH",
@@ -137,7 +138,10 @@ fn a_server_of_the_past_undoes_nothing_and_revives_no_password() {
         text.contains("Returning to 20") && text.contains("Disabled the account \"bob\""),
         "{text}"
     );
-    assert!(text.contains("but not their credentials: \"carl\".\n"), "{text}");
+    assert!(
+        text.contains("but not of their credentials: account \"carl\".\n"),
+        "{text}"
+    );
     assert!(text.contains("\"dora\", which was deleted"), "{text}");
     assert!(
         text.contains("begins disabled") && text.contains("filegrid operator-token"),
@@ -153,6 +157,7 @@ fn a_server_of_the_past_undoes_nothing_and_revives_no_password() {
     }
     assert!(Ftp::connect(&node).try_login("anna") && !Ftp::connect(&node).try_login("bob"));
     assert!(rounds.iter().all(|round| bucket.store.content(round).is_some()));
+    assert!(node.add_account("frida", PASSWORD, "/", "RW") > later_id);
 
     // The mirror neither returns its later objects, nor destroys them.
     send(&node, "PATCH", &jobs[0], &json!({"enabled": true}));
@@ -249,6 +254,28 @@ fn a_deleted_association_returns_with_its_keys() {
             .text()
             .contains("contract")
     });
+}
+
+/// Restored members can have fewer days, which the operator then sets again.
+#[test]
+#[ignore = "slow"]
+fn days_that_are_set_again_hide_no_state_that_the_bucket_has() {
+    let bucket = Bucket::start();
+    let node = Server::start();
+    let directory = tempfile::tempdir().unwrap();
+    put(&node, &["/ledger"]);
+    protect(&node, &bucket);
+    let before = moment();
+    node.put("/ledger", b"garbage");
+    for days in ["0", "30"] {
+        ctl(&node, &["protect", &target_id(&node), "--keep-days", days], 0);
+    }
+    wait_until_saved(&node);
+    let kit = RecoveryKit::new(&node, &bucket);
+    drop(node);
+
+    kit.export(directory.path(), &["--at", &before], 0);
+    assert_eq!(fs::read(directory.path().join("ledger")).unwrap(), b"/ledger");
 }
 
 #[test]

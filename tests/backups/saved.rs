@@ -108,13 +108,12 @@ fn a_check_fails_on_a_backup_that_has_stopped() {
     protect(&node, &bucket);
     let kit = RecoveryKit::new(&node, &bucket);
     kit.check(0);
-    let checked = kit.restore_by(&["--check"], |command| clock.apply(command));
-    assert!(
-        checked.text().contains("the backup has stopped"),
-        "{}",
-        checked.text()
-    );
-    assert_eq!(checked.output.status.code(), Some(1));
+    for options in [&["--check"][..], &["--check", "--at", "1 hour ago"]] {
+        let checked = kit.restore_by(options, |command| clock.apply(command));
+        let text = checked.text();
+        assert!(text.contains("the backup has stopped"), "{text}");
+        assert_eq!(checked.output.status.code(), Some(1));
+    }
 }
 
 #[test]

@@ -74,13 +74,9 @@ fn describe(association: &RestoredAssociation) -> Vec<String> {
     }));
     let edited = &association.disabled_for_past.edited_accounts;
     if !edited.is_empty() {
-        let names: Vec<_> = edited
-            .iter()
-            .map(|name| name.trim_start_matches("account "))
-            .collect();
         lines.push(format!(
-            "  Disabled the accounts whose rights or settings have changed since, but not their credentials: {}.",
-            names.join(", ")
+            "  Disabled for a later change of their rights or settings, but not of their credentials: {}.",
+            edited.join(", ")
         ));
     }
     let removed = association.disabled_for_past.removed_accounts.iter();

@@ -157,10 +157,12 @@ pub async fn restore(options: &RestoreOptions<'_>) -> Result<RestoredData, Strin
         let found = reader.find_registry().await;
         saved = found.map_err(|error| format!("cannot list the backups: {error}"))?;
     }
-    if let Some(at_ms) = options.at_ms {
-        return restore_past(reader, (saved, at_ms), &secrets, &data).await;
-    }
     let saved_until_ms = saved.as_ref().and_then(|saved| reader.saved_until_ms(saved));
+    if let Some(at_ms) = options.at_ms {
+        let mut restored = restore_past(reader, (saved, at_ms), &secrets, &data).await?;
+        restored.saved_until_ms = saved_until_ms;
+        return Ok(restored);
+    }
     let skipped: String = reader
         .skipped
         .iter()

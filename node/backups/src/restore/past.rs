@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use filegrid_base::clock;
 use filegrid_common::registry::{
-    Account, AssociationState, Registry, ResourceKind, Row, RowChange, RowKey, decode,
+    Account, Association, AssociationState, Registry, ResourceKind, Row, RowChange, RowKey, decode,
 };
 use filegrid_common::typed_time::show;
 use filegrid_targets::TargetSettings;
@@ -78,17 +78,18 @@ fn kept_from_ms(reader: &RoundReader<'_>, newest: &SavedRegistry) -> i64 {
     let registries = reader.oldest.iter();
     let registries = registries.filter(|(stream, _)| matches!(stream, Stream::Registry(_)));
     let first_ms = registries.filter_map(|(_, series)| oldest_of(series)).min();
-    let kept_ms = settings_of_source(newest).and_then(|settings| settings.kept_from_ms(last_ms));
-    // Without days, each stream has only the series that happen to be left.
-    let left_ms = || {
-        let associations = newest.registry.associations().map(|state| state.association());
-        let times = associations.filter_map(|association| {
-            let first_ms = oldest_of(reader.oldest.get(&Stream::Association(association.key))?)?;
-            (first_ms > association.created_at.unwrap_or(0) + FIRST_ROUND_MS).then_some(first_ms)
-        });
-        times.max()
-    };
-    first_ms.max(kept_ms.or_else(left_ms)).unwrap_or(0)
+    // Before the days have applied, each stream has only the series that happen to be left.
+    let associations = newest.registry.associations().map(|state| state.association());
+    let left_times = associations.filter_map(|association| {
+        let first_ms = oldest_of(reader.oldest.get(&Stream::Association(association.key))?)?;
+        (first_ms > association.created_at.unwrap_or(0) + FIRST_ROUND_MS).then_some(first_ms)
+    });
+    let left_ms = left_times.max().unwrap_or(0);
+    let kept_ms = settings_of_source(newest).and_then(|settings| {
+        let promised_ms = settings.kept_from_ms(last_ms)?;
+        Some(promised_ms.min(left_ms).max(last_ms - settings.kept_ms()?))
+    });
+    kept_ms.unwrap_or(left_ms).max(first_ms.unwrap_or(0))
 }
 
 /// Makes an earlier registry safe for a server that starts today.
@@ -147,16 +148,13 @@ fn has_same_credentials(row: &Row, newest: &Registry) -> bool {
     let Some(new) = enabled_successor(old, newest) else {
         return false;
     };
-    let rest = [old, new].map(|account| Row::Account(account.clone()).without_logins());
-    let [Row::Account(before), Row::Account(after)] = &rest else {
-        return false;
-    };
+    let [before, after] = [old, new].map(|account| account.logins.clone().without_uses());
     old.password_hash == new.password_hash
         && old.rsa_key == new.rsa_key
-        && before.logins.totp == after.logins.totp
-        && before.logins.app_passwords == after.logins.app_passwords
-        && before.logins.identity == after.logins.identity
-        && before.logins.invitation == after.logins.invitation
+        && before.totp == after.totp
+        && before.app_passwords == after.app_passwords
+        && before.identity == after.identity
+        && before.invitation == after.invitation
 }
 
 /// Returns the accounts, links and jobs that an association has now, or had when it was deleted.
@@ -200,7 +198,7 @@ fn comparable(row: Row) -> Row {
 /// Takes from the newest registry what belongs to no association's files.
 ///
 /// These are the operators' tokens and the host keys, which may have been revoked, and the protecting targets, whose
-/// days keep the later rounds.
+/// days keep the later rounds. No ID of a later account is used again.
 fn take_over_installation(earlier: &mut SavedRegistry, newest: SavedRegistry) {
     let is_operator = |row: &Row| matches!(row, Row::Operator(_) | Row::NamedOperator(_));
     let revoked: Vec<_> = earlier.registry.rows().filter(is_operator).collect();
@@ -213,6 +211,15 @@ fn take_over_installation(earlier: &mut SavedRegistry, newest: SavedRegistry) {
             || resource_of(&row).is_some_and(|target| target.protects())
         {
             earlier.registry.put(RowChange::Put(row));
+        }
+    }
+    for later in newest.registry.associations().map(|state| state.association()) {
+        if let Some(state) = earlier.registry.association_state(later.key) {
+            let mut association = Association::clone(state.association());
+            association.next_account = association.next_account.max(later.next_account);
+            earlier
+                .registry
+                .put(RowChange::Put(Row::Association(association)));
         }
     }
     earlier.header.start_number = earlier.header.start_number.max(newest.header.start_number);
