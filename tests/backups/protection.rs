@@ -71,6 +71,23 @@ fn one_command_protects_and_prints_a_restore_command_that_works() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn a_served_bucket_that_is_read_only_asks_nobody_to_act() {
+    let bucket = Bucket::start();
+    let served = Bucket::start();
+    let mut node = Server::start_with(&SETTINGS);
+    node.allow_log("backup");
+    node.allow_log("mirror");
+    protect(&node, &bucket);
+    served.refuse(|_, _| true);
+    let target = create(&node, "/targets", &served.target());
+    let mirror = json!({"path": "/served", "mode": "bucket", "target": target});
+    create(&node, "/mirrors", &mirror);
+    wait_for_text(&node, "/admin/backups", "AccessDenied");
+    ctl(&node, &["status"], 0);
+}
+
+#[test]
 fn protection_survives_other_changes_and_ends_visibly() {
     let (bucket, mut node) = (Bucket::start(), Server::start());
     node.allow_log("backup");

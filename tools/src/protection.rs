@@ -124,11 +124,12 @@ impl ProtectOptions {
 }
 
 impl BackupsInfo {
-    /// Returns true if backups fail.
+    /// Returns true if the protection fails.
     ///
-    /// One that is merely incomplete needs only time, or has a job with a fault.
+    /// One that is merely incomplete needs only time. Other targets may be read-only, or have a job with a fault.
     pub(crate) fn is_broken(&self) -> bool {
-        self.is_superseded || self.targets.iter().any(|target| target.error.is_some())
+        let fails = |target: &TargetInfo| target.protects && target.error.is_some();
+        self.is_superseded || self.targets.iter().any(fails)
     }
 
     pub(crate) fn verdict(&self) -> &'static str {
@@ -179,10 +180,11 @@ impl AdminClient {
         for node in &info.unavailable_nodes {
             lines.push(format!("node {node} does not reply: its backups are unknown"));
         }
+        let has_error = info.targets.iter().any(|target| target.error.is_some());
         Ok(CommandOutput {
             text: lines.join("\n") + "\n",
             json,
-            status: u8::from(info.is_broken() || !info.is_protected),
+            status: u8::from(has_error || info.is_superseded || !info.is_protected),
         })
     }
 
