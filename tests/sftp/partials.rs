@@ -9,6 +9,9 @@ use filegrid_sftp::field_reader::put_string;
 use serde_json::{Value, json};
 
 const REMOVE: u8 = 13;
+const MKDIR: u8 = 14;
+const RMDIR: u8 = 15;
+const RENAME: u8 = 18;
 
 #[test]
 #[ignore = "slow"]
@@ -181,6 +184,103 @@ fn fsync_fails_for_good_if_another_client_has_replaced_the_file() {
         [FAILURE; 3]
     );
     assert_eq!(server.get("/db").text(), "friday");
+}
+
+fn rename(sftp: &mut Sftp, from: &str, to: &str) -> u32 {
+    sftp.status(RENAME, |out| {
+        put_string(out, from.as_bytes());
+        put_string(out, to.as_bytes());
+    })
+}
+
+#[test]
+fn writes_after_fsync_reach_no_other_file_at_that_path() {
+    let server = server();
+    let mut mount = Sftp::start(&server);
+    let [rotated, replaced] = ["/log", "/db"].map(|path| {
+        server.put(path, b"monday");
+        let open = mount.open(path, WRITE);
+        assert_eq!([mount.write(&open, 0, b"sun"), mount.fsync(&open)], [OK; 2]);
+        open
+    });
+    assert_eq!(rename(&mut Sftp::start(&server), "/log", "/log.1"), OK);
+    server.put("/db", b"friday");
+    for open in [rotated, replaced] {
+        mount.write(&open, 3, b"set");
+        assert_ne!(mount.close(&open), OK);
+    }
+    assert_eq!(server.tree(), ["/", "/db", "/log.1"]);
+    assert_eq!(
+        [server.get("/db").text(), server.get("/log.1").text()],
+        ["friday", "sunday"]
+    );
+}
+
+#[test]
+fn fsync_publishes_no_upload_whose_synced_bytes_were_displaced() {
+    let server = server();
+    server.put("/f", b"old");
+    let mut sftp = Sftp::start(&server);
+    let mut other = Sftp::start(&server);
+    let open = sftp.open("/f", PUT);
+    assert_eq!([sftp.write(&open, 0, b"1"), sftp.fsync(&open)], [OK; 2]);
+    other.open("/f", PUT);
+    for (at, piece) in [(1, b"2"), (2, b"3")] {
+        assert_eq!([sftp.write(&open, at, piece), sftp.fsync(&open)], [OK; 2]);
+        assert_eq!(server.get("/f").text(), "old");
+    }
+    assert_eq!(sftp.close(&open), OK);
+    assert_eq!(server.get("/f").text(), "123");
+}
+
+#[test]
+fn synced_bytes_outlast_a_rename_and_a_refused_one() {
+    let server = server();
+    server.put("/taken", b"taken");
+    server.put("/old", b"old");
+    let mut sftp = Sftp::start(&server);
+    for path in ["/new", "/old"] {
+        let open = sftp.open(path, PUT);
+        assert_eq!([sftp.write(&open, 0, b"synced"), sftp.fsync(&open)], [OK; 2]);
+    }
+    assert_ne!(rename(&mut sftp, "/old", "/taken"), OK);
+    let mut later = Sftp::start(&server);
+    later.open("/new", WRITE);
+    assert_eq!(rename(&mut later, "/new", "/renamed"), OK);
+    for path in ["/renamed", "/old"] {
+        server.put(path, b"displacing");
+        assert_eq!(server.restore_synced(path), b"synced");
+    }
+}
+
+#[test]
+fn synced_bytes_outlast_the_removal_of_their_directory() {
+    let server = server();
+    let mut sftp = Sftp::start(&server);
+    assert_eq!(sftp.path(MKDIR, "/d"), OK);
+    let open = sftp.open("/d/f", PUT);
+    assert_eq!([sftp.write(&open, 0, b"synced"), sftp.fsync(&open)], [OK; 2]);
+    assert_eq!(Sftp::start(&server).path(RMDIR, "/d"), OK);
+    assert_eq!(sftp.path(MKDIR, "/d"), OK);
+    assert_eq!(server.restore_synced("/d/f"), b"synced");
+}
+
+#[test]
+#[ignore = "slow"]
+fn synced_bytes_are_rescued_also_during_the_next_fsync() {
+    let server = server();
+    let mut sftp = Sftp::start(&server);
+    for number in 0..20 {
+        let path = format!("/{number}");
+        let open = sftp.open(&path, PUT);
+        assert_eq!([sftp.write(&open, 0, b"x"), sftp.fsync(&open)], [OK; 2]);
+        let confirmed = std::thread::scope(|scope| {
+            scope.spawn(|| server.put(&path, b"other"));
+            let is_synced = |at: &u64| sftp.write(&open, *at, b"x") == OK && sftp.fsync(&open) == OK;
+            1 + (1..10_000).take_while(is_synced).count()
+        });
+        assert!(server.restore_synced(&path).len() >= confirmed);
+    }
 }
 
 #[test]

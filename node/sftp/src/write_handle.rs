@@ -44,6 +44,8 @@ pub(super) struct Upload {
     writer: Option<FileWriter>,
     /// Interrupted upload that this one continues.
     continued: Option<ContinuedUpload>,
+    /// True if that upload has ended meanwhile. This one then replaces only the file that it began with.
+    is_detached: bool,
     /// Tells the store that the file is still open, so that its synced bytes stay out of the bin.
     token: Arc<()>,
     /// Room for the file when the upload began; `None` before that.
@@ -69,6 +71,7 @@ impl Upload {
             mode,
             writer: None,
             continued: None,
+            is_detached: false,
             token: Arc::default(),
             room: None,
             refusal: None,
@@ -115,14 +118,15 @@ impl Upload {
         if !self.mode.truncates && self.base().is_some() && version != self.base() {
             return Err(TreeError::Stale(self.target.path.to_string()).into());
         }
-        let was_continued = self.continued.is_some();
+        let continued = self.continued;
         // No file need move in the tree, but the bytes of an interrupted upload do.
-        if was_continued {
+        if continued.is_some() {
             target
                 .files
                 .check_arrival(&self.target.path, &target.path, true)?;
+            // The log drops its small blobs with that upload.
+            self.writer(None)?.consolidate().await?;
         }
-        self.end_continued().await?;
         if version.is_some() {
             let moves = vec![(self.target.path.clone(), target.path.clone())];
             let change = Command::Move { moves, replace };
@@ -134,21 +138,18 @@ impl Upload {
             is_exclusive: version.is_none() && !replace,
             ..self.mode
         };
+        let left = self.target.clone();
         self.set_path(target.path);
-        if was_continued {
-            self.check_not_refused()?;
-            self.keep_synced().await?;
+        if continued.is_none() || left.path == self.target.path {
+            return Ok(());
         }
-        Ok(())
-    }
-
-    /// Ends the continued upload. Copies its content first, because the log drops its small blobs with it.
-    async fn end_continued(&mut self) -> Result<(), Error> {
-        if let Some(own) = self.continued.take() {
-            if let Some(writer) = &mut self.writer {
-                writer.consolidate().await?;
-            }
-            self.target.end_interrupted(Some(own)).await?;
+        self.continued = None;
+        self.check_not_refused()?;
+        let kept = self.keep_synced().await;
+        left.end_interrupted(continued).await?;
+        // The quota may have room for only one of the two.
+        if kept.is_err() {
+            self.keep_synced().await?;
         }
         Ok(())
     }
@@ -218,7 +219,12 @@ impl Upload {
     /// Makes the content independent of the path, from which the file is about to be removed.
     pub(super) async fn detach(&mut self) -> Result<(), Error> {
         self.writer(None)?;
-        self.end_continued().await
+        if let Some(own) = self.continued.take() {
+            // The log drops its small blobs with that upload.
+            self.writer(None)?.consolidate().await?;
+            self.target.end_interrupted(Some(own)).await?;
+        }
+        Ok(())
     }
 
     /// Notes that the file was removed. It can still be read and written until it is closed.
@@ -354,14 +360,14 @@ impl Upload {
             }
             return Ok(());
         }
-        self.publish_changes(is_revoked).await
+        self.publish_changes(is_revoked).await.map(drop)
     }
 
-    /// Publishes the content, and drops the writer.
-    async fn publish_changes(&mut self, is_revoked: impl Fn() -> bool) -> Result<(), Error> {
+    /// Publishes the content, and drops the writer. Returns the content, unless it was appended.
+    async fn publish_changes(&mut self, is_revoked: impl Fn() -> bool) -> Result<Option<FileContent>, Error> {
         self.writer(self.resume_offset()?)?;
         let Some(mut writer) = self.writer.take() else {
-            return Ok(());
+            return Ok(None);
         };
         let appended = if self.may_append() {
             writer.appended().await?
@@ -375,8 +381,12 @@ impl Upload {
             appended.filter(|(added, _)| is_unchanged || added.content.size <= SHARED_APPEND_MAX_BYTES);
         let is_appended = appended.is_some();
         let published = match &appended {
-            Some((added, old)) => self.target.append(added, *old, self.mtime, &is_revoked).await,
-            None => self.publish(&mut writer, &is_revoked).await,
+            Some((added, old)) => self
+                .target
+                .append(added, *old, self.mtime, &is_revoked)
+                .await
+                .map(|()| None),
+            None => self.publish(&mut writer, &is_revoked).await.map(Some),
         };
         let has_lost_base = match &published {
             Err(Error::PreconditionFailed) => true,
@@ -387,7 +397,7 @@ impl Upload {
         if has_lost_base
             && (self.detach_if_ended(&mut writer).await? || self.copy_if_archived(&mut writer).await?)
         {
-            return self.publish(&mut writer, &is_revoked).await;
+            return self.publish(&mut writer, &is_revoked).await.map(Some);
         }
         published
     }
@@ -439,9 +449,9 @@ impl Upload {
         }
         let version = self.base();
         self.continued = None;
+        self.is_detached = true;
         self.mode = WriteMode {
             version,
-            truncates: false,
             is_exclusive: version.is_none(),
             ..self.mode
         };
@@ -449,34 +459,67 @@ impl Upload {
         Ok(true)
     }
 
-    async fn publish(&self, writer: &mut FileWriter, is_revoked: impl Fn() -> bool) -> Result<(), Error> {
+    async fn publish(
+        &self,
+        writer: &mut FileWriter,
+        is_revoked: impl Fn() -> bool,
+    ) -> Result<FileContent, Error> {
         let new = writer.build_content().await?;
+        let content = new.content.clone();
         if is_revoked() {
             return Err(Error::Disconnected);
         }
         if let Some(upload) = self.continued {
-            return Ok(self.target.publish_continued(new, upload, self.mtime).await?);
+            self.target.publish_continued(new, upload, self.mtime).await?;
+            return Ok(content);
         }
         let base = match self.mode.version {
             _ if self.mode.is_exclusive => Precondition::Absent,
-            Some(version) if !self.mode.truncates => Precondition::Version(version),
+            Some(version) if !self.mode.truncates || self.is_detached => Precondition::Version(version),
             _ => Precondition::Any,
         };
-        Ok(self.target.publish(new, base, self.mtime).await?)
+        self.target.publish(new, base, self.mtime).await?;
+        Ok(content)
     }
 
     /// Makes the written bytes durable. Publishes them only if they change an existing file in place.
     pub(super) async fn sync(&mut self, is_revoked: impl Fn() -> bool) -> Result<(), Error> {
         self.check_not_refused()?;
         let is_in_place = self.base().is_some() && !self.mode.truncates && !self.is_removed;
-        if !is_in_place || !self.is_changed() {
-            return self.keep_synced().await;
+        if !is_in_place {
+            let has_news = !self.is_removed && self.writer.as_ref().is_some_and(FileWriter::is_changed);
+            return if has_news {
+                self.keep_synced().await
+            } else {
+                Ok(())
+            };
         }
-        // The next operation opens the file again, and would not find the bytes of a failed attempt.
+        if !self.is_changed() {
+            return Ok(());
+        }
         let published = self.publish_changes(is_revoked).await;
-        self.has_lost_write = published.is_err();
-        self.mode.version = self.target.version()?.or(self.mode.version);
-        published
+        let reopened = published.and_then(|content| self.reopen(content.as_ref()));
+        // The bytes of a failed attempt are gone with the writer.
+        self.has_lost_write = reopened.is_err();
+        reopened
+    }
+
+    /// Goes on with the published content, and not with a file that takes its path later.
+    ///
+    /// Appends go to whichever file is there.
+    fn reopen(&mut self, published: Option<&FileContent>) -> Result<(), Error> {
+        let Some(published) = published else {
+            self.mode.version = self.target.version()?.or(self.mode.version);
+            return Ok(());
+        };
+        let UploadTarget { files, path, .. } = &self.target;
+        let file = files.open(path)?;
+        if (file.row.size, file.row.crc32) != (published.size, published.crc32) {
+            return Err(TreeError::Stale(path.to_string()).into());
+        }
+        self.mode.version = Some(file.row.version);
+        self.writer = Some(FileWriter::new(files.clone(), Some((file, path))));
+        Ok(())
     }
 
     /// Keeps the written bytes like those of an interrupted upload.
@@ -490,9 +533,6 @@ impl Upload {
     }
 
     async fn sync_writer(&mut self, writer: &mut FileWriter) -> Result<(), Error> {
-        if !writer.is_changed() || self.is_removed {
-            return Ok(());
-        }
         let token = Some(Arc::downgrade(&self.token));
         let mut synced = self.keep(writer, token.clone()).await;
         if matches!(synced, Err(Error::PreconditionFailed)) && self.copy_if_archived(writer).await? {

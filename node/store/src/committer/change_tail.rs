@@ -234,7 +234,13 @@ impl Committer {
 
     /// Waits until all changes up to a sequence are applied, or the log is fenced.
     pub(super) async fn wait_applied(&self, sequence: u64) {
-        let is_over = || (self.shipping.progress.applied() >= sequence || self.fenced.get()).then_some(());
+        self.wait_until(|| self.shipping.progress.applied() >= sequence)
+            .await;
+    }
+
+    /// Waits until the applied changes meet a condition, or the log is fenced.
+    pub(super) async fn wait_until(&self, is_met: impl Fn() -> bool) {
+        let is_over = || (is_met() || self.fenced.get()).then_some(());
         self.shipping.moved.until(is_over).await;
     }
 

@@ -82,7 +82,8 @@ impl Committer {
         let uploads = self.resumable_uploads.borrow();
         for key in keys {
             let known = uploads.get(key.as_ref());
-            if known.is_some_and(|known| known.is_synced && Some(known.id) != own) {
+            let is_of_other = known.is_some_and(|known| known.is_synced && Some(known.id) != own);
+            if is_of_other || uploads.is_syncing(key.as_ref()) {
                 return Err(StoreError::Unrescued(key.as_ref().to_vec()));
             }
         }
@@ -93,8 +94,14 @@ impl Committer {
     ///
     /// It takes no more room than before, so neither a quota nor a full disk refuses it.
     pub(super) async fn rescue(&self, key: &[u8]) -> Result<(), StoreError> {
+        let is_syncing = || self.resumable_uploads.borrow().is_syncing(key);
+        self.wait_until(|| !is_syncing()).await;
+        if self.fenced.get() {
+            return Err(StoreError::Fenced);
+        }
         let append = || {
-            if self.check_rescued([key], None).is_ok() {
+            // The caller tries again, and so waits for a further `fsync` too.
+            if is_syncing() || self.check_rescued([key], None).is_ok() {
                 return Ok(None);
             }
             self.check_writable(WritePriority::Delete)?;

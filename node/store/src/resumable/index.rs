@@ -6,7 +6,9 @@ use std::sync::Weak;
 
 use filegrid_tree::{AssociationId, BlobId, Change, DirId, Id, Op, Row, RowKind, View};
 
-use super::{ResumableChange, ResumableUpload, UploadInfo, UploadResource, account, names, resource_key};
+use super::{
+    ResumableChange, ResumableUpload, UploadInfo, UploadResource, account, entries, names, resource_key,
+};
 use crate::StoreError;
 use crate::limits::{
     RESUMABLE_ACCOUNT_MAX_BYTES, RESUMABLE_ACCOUNT_MAX_COUNT, RESUMABLE_ASSOCIATION_PART,
@@ -114,6 +116,8 @@ pub(crate) struct ResumableIndex {
     counts: HashMap<AssociationId, usize>,
     /// Uploads that end once the queued changes are applied.
     ending: HashSet<Id>,
+    /// Keys and bases of the synced states that are queued. A later change must not end them unnoticed.
+    syncing: BTreeMap<Vec<u8>, Option<u64>>,
     /// Open files that have synced uploads. Sessions do not outlast their committer, so no row has these.
     pub(crate) open_files: HashMap<Id, Weak<()>>,
     /// Bytes of all uploads, which count against quotas.
@@ -151,7 +155,12 @@ impl ResumableIndex {
 
     /// Returns true if no account has an upload.
     pub(crate) fn is_empty(&self) -> bool {
-        self.known.is_empty()
+        self.known.is_empty() && self.syncing.is_empty()
+    }
+
+    /// Returns true if an `fsync` waits for the upload under a key.
+    pub(crate) fn is_syncing(&self, key: &[u8]) -> bool {
+        self.syncing.contains_key(key)
     }
 
     pub(crate) fn insert(&mut self, key: Vec<u8>, upload: &ResumableUpload) {
@@ -262,8 +271,10 @@ impl ResumableIndex {
                 Op::Put {
                     directory, name, row, ..
                 } => ended.extend(self.outdated(*directory, name, version_of(row))),
-                Op::Remove { directory, name, .. } | Op::Detach { directory, name, .. } => {
+                Op::Remove { directory, name, .. } => ended.extend(self.outdated(*directory, name, None)),
+                Op::Detach { directory, name, id } => {
                     ended.extend(self.outdated(*directory, name, None));
+                    ended.extend(self.below(&entries(*id)).into_iter().map(|(key, _)| key));
                 }
                 Op::Rename {
                     from_directory,
@@ -293,6 +304,11 @@ impl ResumableIndex {
     /// Notes that a change of an upload is queued.
     pub(crate) fn note_queued(&mut self, change: &ResumableChange) {
         self.mark_ending(&change.key());
+        if let ResumableChange::Kept(key, upload) = change
+            && upload.is_synced()
+        {
+            self.syncing.insert(key.clone(), upload.base);
+        }
         if let Some((owner, bytes)) = change.stored_bytes() {
             self.totals.expect_more(owner, bytes);
         }
@@ -300,6 +316,11 @@ impl ResumableIndex {
 
     /// Notes that a queued change of an upload is applied.
     pub(crate) fn note_applied(&mut self, change: &ResumableChange) {
+        if let ResumableChange::Kept(key, upload) = change
+            && upload.is_synced()
+        {
+            self.syncing.remove(key);
+        }
         if let Some((owner, bytes)) = change.stored_bytes() {
             self.totals.expect_less(owner, bytes);
         }
@@ -321,10 +342,13 @@ impl ResumableIndex {
 
     /// Returns key and base of each upload whose key begins with `prefix`.
     pub(crate) fn below(&self, prefix: &[u8]) -> Vec<(Vec<u8>, Option<u64>)> {
-        self.known
-            .range(prefix.to_vec()..)
-            .take_while(|(key, _)| key.starts_with(prefix))
+        let known = self.known.range(prefix.to_vec()..);
+        let known = known.take_while(|(key, _)| key.starts_with(prefix));
+        let syncing = self.syncing.range(prefix.to_vec()..);
+        let syncing = syncing.take_while(|(key, _)| key.starts_with(prefix));
+        known
             .map(|(key, known)| (key.clone(), known.base))
+            .chain(syncing.map(|(key, base)| (key.clone(), *base)))
             .collect()
     }
 
