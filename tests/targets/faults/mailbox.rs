@@ -244,6 +244,42 @@ fn a_version_that_is_replaced_before_it_is_sent_is_in_the_bin_and_reported() {
 
 #[test]
 #[ignore = "slow"]
+fn a_version_that_is_deleted_before_it_is_sent_is_reported_too() {
+    let site = Site::start(node(), &[]);
+    site.node.put("/b/sent.xml", b"sent");
+    wait_until_current(&site.node, &site.mirror);
+    site.take_objects(|_| Some(denied()));
+    site.node.put("/b/pay.xml", b"unsent");
+    site.node
+        .call("/api/delete", json!({"Filelist": ["/b/sent.xml", "/b/pay.xml"]}));
+    poll_eq!(site.reports().len(), 1);
+    let report = site.reports().remove(0);
+    assert_eq!(
+        json!([report["code"], report["path"], report["lostCount"]]),
+        json!(["superseded", "/b/pay.xml", 0])
+    );
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_delete_of_a_marker_does_not_show_the_next_one_before_its_files() {
+    let site = Site::start(node(), &[("1.xml", b"1"), ("batch.done", b"1")]);
+    site.refresh();
+    for key in ["p/2.xml", "p/batch.done"] {
+        site.s3.store.insert(key, b"2").unwrap();
+    }
+    site.node
+        .call("/api/delete", json!({"Filelist": ["/b/1.xml", "/b/batch.done"]}));
+    poll(|| site.s3.store.content("p/1.xml").is_none());
+    wait_until_current(&site.node, &site.mirror);
+    assert_ne!(site.files(), ["/b/batch.done"]);
+    site.refresh();
+    assert_eq!(site.files(), ["/b/2.xml", "/b/batch.done"]);
+    assert_eq!(site.node.get("/b/batch.done").text(), "2");
+}
+
+#[test]
+#[ignore = "slow"]
 fn an_object_that_is_written_again_is_a_new_version_but_our_own_write_is_none() {
     let site = Site::start(node(), &[("pay.done", b"")]);
     site.node.put("/b/own.xml", b"1");

@@ -202,8 +202,16 @@ impl Claimant for DirectoryGuard {
         has_room: bool,
     ) -> (Claim, Vec<(Vec<u8>, Option<Vec<u8>>)>) {
         let LeavingFile { path, row, stamp, .. } = file;
-        let is_by_client = !matches!(stamp.origin.actor, Actor::Mirror(_));
-        if file.way != Leaving::Replaced || row.extents.is_empty() || !is_by_client {
+        // Some clients delete a file just before they rename its next version into place.
+        let (is_concerned, keeps_all) = match (file.way, &stamp.origin.actor) {
+            (_, Actor::Mirror(_)) | (Leaving::Continued, _) => (false, false),
+            (Leaving::Deleted, actor) => (
+                !matches!(actor, Actor::Flow(_) | Actor::System),
+                stamp.bin.keeps_deleted,
+            ),
+            (Leaving::Replaced, _) => (true, stamp.bin.keeps_replaced),
+        };
+        if !is_concerned || row.extents.is_empty() {
             return Default::default();
         }
         for Directory { key, files, .. } in self.directories(association).iter() {
@@ -217,8 +225,9 @@ impl Claimant for DirectoryGuard {
             {
                 break;
             }
-            let keeps_all = stamp.bin.keeps_replaced;
-            let may_stay = has_room && self.registry.user_limits(association, None).bin.days > 0;
+            let may_stay = file.way == Leaving::Replaced
+                && has_room
+                && self.registry.user_limits(association, None).bin.days > 0;
             let superseded = Superseded {
                 size: row.size,
                 is_in_bin: may_stay || keeps_all,

@@ -14,6 +14,7 @@ use serde_json::json;
 
 use super::decision::{Decision, Sides};
 use super::journal::{Request, StepJournal};
+use super::markers::is_marker;
 use super::requests::Bucket;
 use super::superseded::encode_report;
 use crate::history::DataHistory;
@@ -64,7 +65,7 @@ pub(super) enum Settled {
     ///
     /// The row of the object is stored with that.
     Followed(Option<u64>),
-    /// The file could not follow, because its path has changed or cannot have it.
+    /// The file could not follow: its path has changed or cannot have it, or a refresh must come first.
     Skipped,
     /// Both sides stay until a user decides.
     Conflict(Box<ObjectInfo>),
@@ -133,9 +134,18 @@ impl Step {
             (Decision::Send | Decision::Compare, _) if self.pending.is_outside => Ok(Settled::MustSend),
             (Decision::Send | Decision::Compare, found) => self.send(found).await,
             (Decision::Remove, _) if !self.pending.may_remove => Ok(Settled::Vanished),
+            (Decision::Follow, Some(found)) if self.finds_next_marker(found) => Ok(Settled::Skipped),
             (Decision::Follow | Decision::Remove, found) => self.follow(found, bin).await,
             (Decision::Lost, _) => Ok(Settled::Lost),
         }
+    }
+
+    /// Returns true if the delete of a marker has met that of the next batch.
+    ///
+    /// Only a refresh shows that marker after its files.
+    fn finds_next_marker(&self, found: &SeenObject) -> bool {
+        let is_listed = self.pending.is_outside || self.pending.listed_s > 0;
+        self.row.is_none() && !is_listed && is_marker(&self.key, found.info.size)
     }
 
     /// Returns true if another program has written the agreed object again, which only its time shows.

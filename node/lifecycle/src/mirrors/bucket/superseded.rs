@@ -1,4 +1,4 @@
-//! Keeps a finished version that is replaced before it is sent, and reports it in summary.
+//! Keeps a finished version that is replaced or deleted before it is sent, and reports it in summary.
 //!
 //! # Crash
 //!
@@ -26,7 +26,7 @@ const SUMMARY_INTERVAL: Duration = Duration::from_secs(15 * 60);
 /// Versions in one summary, whose rows are removed in one write.
 const SUMMARY_MAX_COUNT: usize = 250;
 
-/// A version that was replaced before the mirror had sent it.
+/// A version that was replaced or deleted before the mirror had sent it.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Superseded {
     pub size: u64,
@@ -63,8 +63,8 @@ pub(super) fn encode_report(mirror: JobKey, path: &str, mut facts: Value, record
 fn facts_of(versions: &[Superseded]) -> Value {
     let lost_count = versions.iter().filter(|version| !version.is_in_bin).count();
     let what = match versions.len() {
-        1 => "a version was replaced before it reached the bucket".to_owned(),
-        count => format!("{count} versions were replaced before they reached the bucket"),
+        1 => "a version was replaced or deleted before it reached the bucket".to_owned(),
+        count => format!("{count} versions were replaced or deleted before they reached the bucket"),
     };
     let reason = match lost_count {
         0 => format!("{what}, and can be restored from the bin"),
