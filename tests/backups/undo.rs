@@ -110,6 +110,16 @@ fn an_undo_names_each_entry_that_it_leaves_and_spares_later_work() {
     let repeated = send(&node, "POST", "/bin/undo", &request);
     assert_eq!(download(&node, &node.token, "/ledger"), "edited");
     assert_eq!(repeated["failed"][0]["path"], "/ledger");
+
+    put(&node, &["/own"]);
+    let request = accident_of("bob");
+    for content in ["garbage", "more garbage"] {
+        bob.upload("STOR /own", content.as_bytes());
+    }
+    send(&node, "POST", "/bin/undo", &request);
+    bob.upload("STOR /own", b"edited");
+    send(&node, "POST", "/bin/undo", &request);
+    assert_eq!(download(&node, &node.token, "/own"), "edited");
 }
 
 #[test]

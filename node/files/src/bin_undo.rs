@@ -41,8 +41,9 @@ fn version_at(time_ms: i64) -> u64 {
 /// Entries of an accident at one path.
 struct PathEntries {
     oldest: BinItem,
-    /// A later one that may have files from before the accident.
+    /// The first of the later ones that may have files from before the accident, and their number.
     later: Option<BinItem>,
+    later_count: usize,
     /// Time of the last deletion in Unix milliseconds.
     last_ms: i64,
 }
@@ -52,6 +53,7 @@ impl PathEntries {
         let later = std::mem::replace(&mut self.oldest, item);
         if !accident.has_written(&later) {
             self.later = Some(later);
+            self.later_count += 1;
         }
     }
 }
@@ -104,9 +106,13 @@ impl UserBin<'_> {
                     }
                     Err(error) => entries.push((item, Undone::Failed(error))),
                 }
-                let reason = "an earlier entry has the same path; restore this one to another path";
-                let passed_over = Undone::Failed(Error::Conflict(reason.to_owned()));
-                entries.extend(found.later.map(|later| (later, passed_over)));
+                if let Some(later) = found.later {
+                    let reason = format!(
+                        "the bin has {} such entries with this path besides the oldest; restore them to other paths",
+                        found.later_count
+                    );
+                    entries.push((later, Undone::Failed(Error::Conflict(reason))));
+                }
             }
         }
         Ok(UndoPage { entries, last })
@@ -139,6 +145,7 @@ impl UserBin<'_> {
                                 last_ms: item.deletion.time_ms,
                                 oldest: item,
                                 later: None,
+                                later_count: 0,
                             });
                         }
                     }
@@ -166,7 +173,7 @@ impl UserBin<'_> {
                     return Ok(None);
                 }
                 // The entry may be the accident's own garbage, and the file a good edit after an earlier undo.
-                if present.version > version_at(found.last_ms + REPLACEMENT_MAX_MS) {
+                if found.later.is_some() || present.version > version_at(found.last_ms + REPLACEMENT_MAX_MS) {
                     let reason =
                         "it was written after that time, and a later file has its path; compare the two";
                     return Err(Error::Conflict(reason.to_owned()));
