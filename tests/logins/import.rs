@@ -81,6 +81,13 @@ fn a_pattern_in_a_row_gives_each_account_its_own_root() {
 }
 
 #[test]
+fn a_role_gives_no_row_the_directory_of_an_earlier_one() {
+    let file = b"username,chroot\nanna,/home/bert/scans\nbert,";
+    let refusal = import(&Server::start(), "role=colleague", file, 400);
+    assert_eq!(refusal["errors"][0]["line"], 3);
+}
+
+#[test]
 fn a_file_works_as_spreadsheets_save_it() {
     let server = Server::start();
     let table =

@@ -52,6 +52,21 @@ impl<'a> TakenPaths<'a> {
         }
     }
 
+    fn paths(&mut self) -> &mut BTreeSet<Cow<'a, str>> {
+        self.paths.get_or_insert_with(|| {
+            self.registry
+                .accounts_of(self.association)
+                .flat_map(|account| paths_of(account))
+                .map(Cow::Borrowed)
+                .collect()
+        })
+    }
+
+    /// Adds the root of an account that is only planned.
+    pub(super) fn add_root(&mut self, account: &NewAccount) {
+        self.paths().insert(account.chroot.clone().into());
+    }
+
     /// Claims the personal folders of a role, and a personal root, for a new or an existing account.
     pub(crate) fn claim(
         &mut self,
@@ -74,13 +89,7 @@ impl<'a> TakenPaths<'a> {
         if wanted.is_empty() {
             return Ok(());
         }
-        let taken = self.paths.get_or_insert_with(|| {
-            self.registry
-                .accounts_of(self.association)
-                .flat_map(|account| paths_of(account))
-                .map(Cow::Borrowed)
-                .collect()
-        });
+        let taken = self.paths();
         for (field, path) in &wanted {
             // The character `0` follows the slash.
             let mut below = taken.range(Cow::from(format!("{path}/"))..Cow::from(format!("{path}0")));

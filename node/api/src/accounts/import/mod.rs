@@ -210,6 +210,7 @@ impl<'a> Import<'a> {
             association,
             account: account.clone(),
         })?;
+        creator.taken.add_root(&account);
         let shown = self.caller.and_then(|caller| shown_root(caller, &account.chroot));
         self.result.created.push(CreatedJson {
             line,
