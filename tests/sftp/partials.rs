@@ -356,4 +356,6 @@ fn a_file_may_be_renamed_while_it_is_written() {
         assert!(server.get("/f").body == bytes, "{is_synced} {is_there}");
         assert_eq!(server.tree(), ["/", "/f"]);
     }
+    let bin = server.ask(&server.token, "GET", "/bin", &Value::Null).text();
+    assert!(!bin.contains("unconfirmed"), "{bin}");
 }

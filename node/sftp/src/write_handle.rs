@@ -121,6 +121,7 @@ impl Upload {
         let continued = self.continued;
         // No file need move in the tree, but the bytes of an interrupted upload do.
         if continued.is_some() {
+            self.check_not_refused()?;
             target
                 .files
                 .check_arrival(&self.target.path, &target.path, true)?;
@@ -129,8 +130,16 @@ impl Upload {
         }
         if version.is_some() {
             let moves = vec![(self.target.path.clone(), target.path.clone())];
-            let change = Command::Move { moves, replace };
-            self.target.files.change(change).await?;
+            // The move would send the synced bytes to the bin, and report them as unpublished.
+            let own = self.continued.take();
+            if own.is_some() {
+                self.target.end_interrupted(own).await?;
+            }
+            let moved = self.target.files.change(Command::Move { moves, replace }).await;
+            if moved.is_err() && own.is_some() {
+                self.keep_synced().await?;
+            }
+            moved?;
         }
         self.mode = WriteMode {
             version: target.version()?,
@@ -140,13 +149,14 @@ impl Upload {
         };
         let left = self.target.clone();
         self.set_path(target.path);
-        if continued.is_none() || left.path == self.target.path {
+        if continued.is_none() || (self.continued.is_some() && left.path == self.target.path) {
             return Ok(());
         }
         self.continued = None;
-        self.check_not_refused()?;
         let kept = self.keep_synced().await;
-        left.end_interrupted(continued).await?;
+        if version.is_none() {
+            left.end_interrupted(continued).await?;
+        }
         // The quota may have room for only one of the two.
         if kept.is_err() {
             self.keep_synced().await?;
