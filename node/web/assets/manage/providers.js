@@ -184,7 +184,8 @@ export const PROVIDERS = {
         name: "rules",
         control: rulesControl(at),
         initial: [undefined],
-        toForm: ({ rules }) => rules.map((/** @type {Item} */ rule) => ({ ...rule, role: roleOf(at, rule).name ?? rule.role })),
+        toForm: ({ rules }) =>
+          rules.map((/** @type {Item} */ rule) => ({ ...rule, role: roleOf(at, rule).name ?? rule.role })),
         show: (rules) => rules.map(ruleText),
       },
       directory?.test,
