@@ -361,7 +361,8 @@ mod tests {
 
     #[test]
     fn a_write_that_is_seen_while_it_ends_is_no_stall() {
-        let (watch, mut judge) = (DiskWatch::default(), DiskJudge::default());
+        let watch = DiskWatch::default();
+        let mut judge = DiskJudge::default();
         let ending = watch.begin(Operation::WriteLog, Subject::default());
         watch.activity(Class::Durable).completed.fetch_add(1, Relaxed);
         judge.observe(&watch, TICK);
