@@ -3,6 +3,8 @@
 //! `fsync` publishes a change in place too. A database must find its file as it was at the last `fsync`, or it would
 //! apply its journal to an older state.
 
+mod moves;
+
 use std::ops::Range;
 use std::sync::{Arc, Weak};
 use std::time::Instant;
@@ -106,64 +108,6 @@ impl Upload {
         }
     }
 
-    /// Renames the file while it is open.
-    ///
-    /// An existing file moves at once. The written content is published at the new path when the file is closed.
-    pub(super) async fn rename(&mut self, target: UploadTarget, replace: bool) -> Result<(), Error> {
-        let version = self.target.version()?;
-        if version.is_none() && !replace && target.version()?.is_some() {
-            return Err(TreeError::Exists(target.path.to_string()).into());
-        }
-        self.writer(self.resume_offset()?)?;
-        if !self.mode.truncates && self.base().is_some() && version != self.base() {
-            return Err(TreeError::Stale(self.target.path.to_string()).into());
-        }
-        let continued = self.continued;
-        // No file need move in the tree, but the bytes of an interrupted upload do.
-        if continued.is_some() {
-            self.check_not_refused()?;
-            target
-                .files
-                .check_arrival(&self.target.path, &target.path, true)?;
-            // The log drops its small blobs with that upload.
-            self.writer(None)?.consolidate().await?;
-        }
-        if version.is_some() {
-            let moves = vec![(self.target.path.clone(), target.path.clone())];
-            // The move would send the synced bytes to the bin, and report them as unpublished.
-            let own = self.continued.take();
-            if own.is_some() {
-                self.target.end_interrupted(own).await?;
-            }
-            let moved = self.target.files.change(Command::Move { moves, replace }).await;
-            if moved.is_err() && own.is_some() {
-                self.keep_synced().await?;
-            }
-            moved?;
-        }
-        self.mode = WriteMode {
-            version: target.version()?,
-            truncates: self.mode.truncates || version.is_none(),
-            is_exclusive: version.is_none() && !replace,
-            ..self.mode
-        };
-        let left = self.target.clone();
-        self.set_path(target.path);
-        if continued.is_none() || (self.continued.is_some() && left.path == self.target.path) {
-            return Ok(());
-        }
-        self.continued = None;
-        let kept = self.keep_synced().await;
-        if version.is_none() {
-            left.end_interrupted(continued).await?;
-        }
-        // The quota may have room for only one of the two.
-        if kept.is_err() {
-            self.keep_synced().await?;
-        }
-        Ok(())
-    }
-
     /// Returns the path of the file.
     pub(super) fn path(&self) -> &TreePath {
         &self.target.path
@@ -216,30 +160,6 @@ impl Upload {
     /// Passes the file on to another handle, which appends or not.
     pub(super) fn set_appends(&mut self, appends: bool) {
         self.mode.appends = appends;
-    }
-
-    /// Follows the file, or a directory above it, to a new path.
-    pub(super) fn set_path(&mut self, path: TreePath) {
-        if let Some(room) = &mut self.room {
-            room.follow(&path);
-        }
-        self.target.path = path;
-    }
-
-    /// Makes the content independent of the path, from which the file is about to be removed.
-    pub(super) async fn detach(&mut self) -> Result<(), Error> {
-        self.writer(None)?;
-        if let Some(own) = self.continued.take() {
-            // The log drops its small blobs with that upload.
-            self.writer(None)?.consolidate().await?;
-            self.target.end_interrupted(Some(own)).await?;
-        }
-        Ok(())
-    }
-
-    /// Notes that the file was removed. It can still be read and written until it is closed.
-    pub(super) fn set_removed(&mut self) {
-        self.is_removed = true;
     }
 
     /// Returns the modification time that the client has set.
