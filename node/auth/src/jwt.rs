@@ -196,10 +196,6 @@ impl Authenticator {
         let registry = self.registry.current();
         let name = (claims.sub.as_str(), claims.account);
         let owner = TokenOwner::find(&registry, claims.assoc, name, claims.sv)?;
-        // A restored registry may have given the ID of a lost account to another one.
-        if owner.name() != claims.sub {
-            return Err(bad_token());
-        }
         let login = Some(claims.login());
         check_login(&registry, login)?;
         let owner_ends_s = owner.login_ends_s(claims.app_id);

@@ -51,7 +51,8 @@ impl<'r> TokenOwner<'r> {
         version: u64,
     ) -> Result<Self, Error> {
         Self::find_enabled(registry, association, name)
-            .filter(|owner| owner.version() == version)
+            // A restored registry may have given the ID of a lost account to another one.
+            .filter(|owner| owner.name() == name.0 && owner.version() == version)
             .ok_or(Error::InvalidToken("the token was revoked"))
     }
 
