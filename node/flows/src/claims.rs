@@ -16,7 +16,7 @@ use filegrid_common::registry::{Registry, Resource, ResourceKind};
 use filegrid_files::Senders;
 use filegrid_jobs::JobKey;
 use filegrid_store::Claimant;
-use filegrid_tree::{Actor, AssociationId, Claim, Leaving, LeavingFile, Row, TreePath, View, lookup};
+use filegrid_tree::{AssociationId, Claim, Leaving, LeavingFile, Row, TreePath, View, lookup};
 use parking_lot::{Mutex, RwLock};
 
 use crate::announcement::{Announcement, was_announced};
@@ -181,9 +181,7 @@ impl Claimant for Claims {
     ) -> (Claim, Vec<RowChange>) {
         let (registry, mut claim, mut rows) = (self.registry.current(), Claim::default(), Vec::new());
         let is_replaced = file.way == Leaving::Replaced;
-        // Flows delete the sources that they have finished with, and the server those of a deleted association.
-        let is_deleted = file.way == Leaving::Deleted
-            && !matches!(file.stamp.origin.actor, Actor::Flow(_) | Actor::System);
+        let is_deleted = file.is_deleted_early();
         for flow in registry.resources_of(association, ResourceKind::Flow) {
             let is_concerned = |plan: &Arc<FlowPlan>| {
                 !plan.is_fetching() && (is_replaced || is_deleted || plan.source_marker.is_some())

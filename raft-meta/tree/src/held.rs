@@ -14,7 +14,8 @@ use std::ops::ControlFlow;
 
 use crate::walk::read_row;
 use crate::{
-    AssociationId, DirId, FileRow, ROOTS, Row, Spare, Stamp, TreeError, TreePath, View, list_dir, root_name,
+    Actor, AssociationId, DirId, FileRow, ROOTS, Row, Spare, Stamp, TreeError, TreePath, View, list_dir,
+    root_name,
 };
 
 /// Way in which a version leaves its path.
@@ -39,6 +40,16 @@ pub struct LeavingFile<'a> {
     pub way: Leaving,
     /// Stamp of the change.
     pub stamp: Stamp<'a>,
+}
+
+impl LeavingFile<'_> {
+    /// Returns true if the file is deleted, although somebody may still wait for it.
+    ///
+    /// Flows delete the sources that they have finished with, and the server those of a deleted association.
+    #[must_use]
+    pub fn is_deleted_early(&self) -> bool {
+        self.way == Leaving::Deleted && !matches!(self.stamp.origin.actor, Actor::Flow(_) | Actor::System)
+    }
 }
 
 /// Places at which a replaced version must stay, and the mark of a deleted one.

@@ -202,16 +202,13 @@ impl Claimant for DirectoryGuard {
         has_room: bool,
     ) -> (Claim, Vec<(Vec<u8>, Option<Vec<u8>>)>) {
         let LeavingFile { path, row, stamp, .. } = file;
-        // Some clients delete a file just before they rename its next version into place.
-        let (is_concerned, keeps_all) = match (file.way, &stamp.origin.actor) {
-            (_, Actor::Mirror(_)) | (Leaving::Continued, _) => (false, false),
-            (Leaving::Deleted, actor) => (
-                !matches!(actor, Actor::Flow(_) | Actor::System),
-                stamp.bin.keeps_deleted,
-            ),
-            (Leaving::Replaced, _) => (true, stamp.bin.keeps_replaced),
+        let keeps_all = match file.way {
+            Leaving::Replaced => stamp.bin.keeps_replaced,
+            // Some clients delete a file just before they rename its next version into place.
+            Leaving::Deleted if file.is_deleted_early() => stamp.bin.keeps_deleted,
+            Leaving::Deleted | Leaving::Continued => return Default::default(),
         };
-        if !is_concerned || row.extents.is_empty() {
+        if matches!(stamp.origin.actor, Actor::Mirror(_)) || row.extents.is_empty() {
             return Default::default();
         }
         for Directory { key, files, .. } in self.directories(association).iter() {
