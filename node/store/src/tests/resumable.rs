@@ -463,6 +463,30 @@ fn continuing_an_ended_upload_is_refused() {
 }
 
 #[test]
+fn bytes_that_wait_for_their_fsync_are_rescued_from_a_replacement() {
+    let disk = SimDisk::new(1, Faults::default());
+    let rows = MemoryStore::default();
+    let mut life = Life::open(&disk, &rows).unwrap();
+    let store = life.store_of(association(LOG)).clone();
+    life.pool.run_until(async {
+        make(&store, &parsed("/d")).await.unwrap();
+        let synced = arrived(&store, &vec![7; INLINE_MAX_BYTES + 1]).await.unwrap();
+        let sync = ResumableOp::Keep {
+            content: synced.content.clone(),
+            base: None,
+            from: None,
+            synced_by: Some(std::sync::Weak::new()),
+        };
+        let replace = Step::Publish("/d/f".to_owned(), vec![2]);
+        // Run both at once: the synced state is queued, but not applied yet.
+        let (kept, replaced) = futures::join!(run_op(&store, 1, "/d/f", sync), take(&store, &replace));
+        assert!(kept.unwrap());
+        replaced.unwrap();
+    });
+    assert_eq!(store.list_bin(association(LOG), None, 10).unwrap().len(), 1);
+}
+
+#[test]
 fn an_account_keeps_so_many_and_all_of_it_ends_in_time() {
     let disk = SimDisk::new(1, Faults::default());
     let rows = MemoryStore::default();
