@@ -1,10 +1,12 @@
 //! Tests of resumable uploads over SFTP.
 
+use std::time::Duration;
+
 use filegrid_harness::limits::set_limits;
 use filegrid_harness::sftp::{
     CREATE, FAILURE, NO_SUCH_FILE, OK, PUT, READ, Sftp, TRUNCATE, WRITE, account, server, server_with, until,
 };
-use filegrid_harness::{Server, random_bytes};
+use filegrid_harness::{Server, poll_eq, random_bytes};
 use filegrid_sftp::field_reader::put_string;
 use serde_json::{Value, json};
 
@@ -267,20 +269,41 @@ fn synced_bytes_outlast_the_removal_of_their_directory() {
 
 #[test]
 #[ignore = "slow"]
-fn synced_bytes_are_rescued_also_during_the_next_fsync() {
-    let server = server();
-    let mut sftp = Sftp::start(&server);
-    for number in 0..20 {
-        let path = format!("/{number}");
-        let open = sftp.open(&path, PUT);
-        assert_eq!([sftp.write(&open, 0, b"x"), sftp.fsync(&open)], [OK; 2]);
-        let confirmed = std::thread::scope(|scope| {
-            scope.spawn(|| server.put(&path, b"other"));
-            let is_synced = |at: &u64| sftp.write(&open, *at, b"x") == OK && sftp.fsync(&open) == OK;
-            1 + (1..10_000).take_while(is_synced).count()
-        });
-        assert!(server.restore_synced(&path).len() >= confirmed);
+fn synced_bytes_outlast_a_kill_during_a_rename() {
+    let mut server = server_with(&[("keep_partial_s", "1")]);
+    let sizes = 1..=10;
+    for size in sizes.clone() {
+        let names = ["a", "b"].map(|name| format!("/{name}{size}"));
+        server.put(&names[0], b"old");
+        let mut sftp = Sftp::start(&server);
+        let open = sftp.open(&names[0], PUT);
+        assert_eq!([sftp.write(&open, 0, &vec![7; size]), sftp.fsync(&open)], [OK; 2]);
+        for turn in 0..200 {
+            sftp.request(RENAME, |out| {
+                put_string(out, names[turn % 2].as_bytes());
+                put_string(out, names[1 - turn % 2].as_bytes());
+            });
+        }
+        assert!(sftp.packet().is_some());
+        // Each round kills the node at another step of a rename.
+        sftp.stay_quiet(Duration::from_millis(size as u64));
+        server.kill_and_restart();
     }
+    let is_kept = |bin: &Value, size: usize| {
+        bin["items"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .any(|entry| entry["size"] == size)
+    };
+    let lost = || {
+        let bin = server.ask(&server.token, "GET", "/bin", &Value::Null).json();
+        sizes
+            .clone()
+            .filter(|size| !is_kept(&bin, *size))
+            .collect::<Vec<_>>()
+    };
+    poll_eq!(lost(), [0_usize; 0]);
 }
 
 #[test]

@@ -26,44 +26,62 @@ impl Upload {
                 .files
                 .check_arrival(&self.target.path, &target.path, true)?;
         }
-        match version {
-            Some(_) => self.rename_existing(target, replace).await,
-            None => self.rename_new(target, replace).await,
+        if version.is_some() {
+            return self.rename_existing(target, replace).await;
         }
-    }
-
-    async fn rename_existing(&mut self, target: UploadTarget, replace: bool) -> Result<(), Error> {
-        let was_kept = self.continued.is_some();
-        // The move would send the synced bytes to the bin, and report them as unpublished.
-        self.detach().await?;
-        let moves = vec![(self.target.path.clone(), target.path.clone())];
-        let moved = self.target.files.change(Command::Move { moves, replace }).await;
-        if moved.is_ok() {
-            self.mode.version = target.version()?;
-            self.mode.is_exclusive = false;
-            self.set_path(target.path);
-        }
-        if was_kept {
-            self.keep_synced().await?;
-        }
-        moved.map(drop)
-    }
-
-    async fn rename_new(&mut self, target: UploadTarget, replace: bool) -> Result<(), Error> {
-        let version = target.version()?;
-        let left = self.target.clone();
-        let own = if left.path == target.path {
-            None
-        } else {
-            self.take_continued().await?
-        };
-        self.mode = WriteMode {
-            version,
+        let mode = WriteMode {
+            version: target.version()?,
             truncates: true,
             is_exclusive: !replace,
             ..self.mode
         };
-        self.set_path(target.path);
+        self.carry(target.path, mode).await
+    }
+
+    async fn rename_existing(&mut self, target: UploadTarget, replace: bool) -> Result<(), Error> {
+        let from = self.target.path.clone();
+        let mode = self.mode;
+        let moved = async {
+            // The move would send synced bytes at either path to the bin, and report them as unpublished.
+            if let Some(own) = self.continued {
+                let name = TreePath::from_walk(&format!("renaming-{}", own.id));
+                let aside = from.parent().unwrap_or_default().join(&name);
+                self.carry(
+                    aside,
+                    WriteMode {
+                        version: None,
+                        ..mode
+                    },
+                )
+                .await?;
+            }
+            let moves = vec![(from.clone(), target.path.clone())];
+            target.files.change(Command::Move { moves, replace }).await?;
+            target.version()
+        };
+        match moved.await {
+            Ok(version) => {
+                let mode = WriteMode {
+                    version,
+                    is_exclusive: false,
+                    ..mode
+                };
+                self.carry(target.path, mode).await
+            }
+            Err(error) => self.carry(from, mode).await.and(Err(error)),
+        }
+    }
+
+    /// Takes the content to another path. Kept bytes are kept there before they end at the old path.
+    async fn carry(&mut self, path: TreePath, mode: WriteMode) -> Result<(), Error> {
+        let left = self.target.clone();
+        let own = if left.path == path {
+            None
+        } else {
+            self.take_continued().await?
+        };
+        self.mode = mode;
+        self.set_path(path);
         if own.is_some() {
             let kept = self.keep_synced().await;
             left.end_interrupted(own).await?;
