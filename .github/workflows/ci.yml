@@ -18,7 +18,7 @@ jobs:
     runs-on: ubuntu-24.04
     # Debian, whose packages the tests install. They need network namespaces, FUSE, mounts and io_uring.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
     timeout-minutes: ${{ github.event_name == 'schedule' && 360 || 90 }}
     env:
@@ -28,6 +28,9 @@ jobs:
         with:
           # The tests build released commits, and install from the repository.
           fetch-depth: 0
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none

@@ -18,8 +18,8 @@ jobs:
           python-version: "3.13"
       - name: Install the tools
         run: |
-          rustup toolchain install 1.95 --profile minimal
-          rustup default 1.95
+          rustup toolchain install 1.100 --profile minimal
+          rustup default 1.100
           rustup target add x86_64-unknown-linux-musl aarch64-unknown-linux-musl
           rustup component add llvm-tools
           pip install cargo-zigbuild ziglang

@@ -1,5 +1,5 @@
 // Uploads a file to /inbox, lists the directory, and downloads the file again.
-import fs from "node:fs";
+import { openAsBlob } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import { basename } from "node:path";
 
@@ -17,8 +17,7 @@ const login = await call("/apiaccess/auth", new URLSearchParams({ AssociationKey
 headers.Authorization = `Bearer ${(await login.json()).token}`;
 
 const form = new FormData();
-const content = (await fs.openAsBlob?.(process.argv[2])) ?? new Blob([fs.readFileSync(process.argv[2])]);
-form.append("file", content, name);
+form.append("file", await openAsBlob(process.argv[2]), name);
 form.append("meta", JSON.stringify({ files: [{ field: "file", path: "/inbox" }] }));
 await call("/api/upload", form);
 

@@ -36,6 +36,7 @@ fn main() -> ExitCode {
 
 /// Runs the node until a signal stops it.
 fn serve(mut config: Config) -> Result<(), String> {
+    allocator::allow_huge_pages();
     cli::restart_after_damage();
     access_log::start(config.log_format).map_err(|error| format!("cannot start the access log: {error}"))?;
     let signals = Signals::handle()?;

@@ -25,7 +25,7 @@ use crate::log::{Log, LogOptions};
 use crate::member_list::MemberList;
 use crate::node_api::NodeService;
 use crate::operator_api::OperatorService;
-use crate::raft::{Member, MemberOptions, MemberService, Timing};
+use crate::raft::{Member, MemberOptions, MemberService};
 use crate::rescue::RescueRequest;
 use crate::state_machine::StateMachine;
 
@@ -156,7 +156,7 @@ impl<S: Service> MemberServer<S> {
             address: address(config, listener.as_ref()),
             first_members: config.first_members(),
             configured: [config.members.as_slice(), &config.join].concat(),
-            timing: config.listen.as_ref().map_or(Timing::ALONE, |_| config.timing),
+            timing: config.timing,
             retention: config.retention,
         };
         let started = Member::start(options, log, machine, new_transport).await;

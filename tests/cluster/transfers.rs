@@ -183,7 +183,7 @@ fn forward(mut from: TcpStream, mut to: TcpStream, rest: &AtomicUsize) {
     while let Ok(length @ 1..) = from.read(&mut buffer) {
         let take = |rest: usize| (rest > 0).then(|| rest.saturating_sub(length));
         if rest
-            .fetch_update(Ordering::AcqRel, Ordering::Acquire, take)
+            .try_update(Ordering::AcqRel, Ordering::Acquire, take)
             .is_err()
         {
             return;

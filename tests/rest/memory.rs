@@ -144,3 +144,16 @@ fn the_encrypted_copy_of_a_stalled_download_counts_as_a_buffer() {
     drop(download);
     poll_eq!(server.buffer_bytes(), 0);
 }
+
+#[test]
+fn the_allocator_leaves_huge_pages_to_the_buffers() {
+    let setting = |pid: u32| {
+        let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
+        status
+            .lines()
+            .find(|line| line.starts_with("THP_enabled"))
+            .map(str::to_owned)
+    };
+    let server = Server::start();
+    assert_eq!(setting(server.pid()), setting(std::process::id()));
+}

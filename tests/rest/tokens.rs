@@ -31,7 +31,7 @@ fn tokens_that_are_not_ours_are_refused() {
     let hmac = |secret: &[u8]| {
         let mut header = Header::new(Algorithm::HS256);
         header.kid = Some(forge.kid.clone());
-        encode(&header, claims, &EncodingKey::from_secret(secret)).unwrap()
+        encode(&header, claims, &EncodingKey::from_secret(secret).unwrap()).unwrap()
     };
     // SubjectPublicKeyInfo of Ed25519 (RFC 8410), the content of a key file.
     let spki = [

@@ -24,7 +24,7 @@ PROFTPD_TLS = str(TARGET / "debian/usr/lib/proftpd/mod_tls.so")
 
 # Debian packages for the system, by a program or a file that each contains. None of them starts a service.
 SYSTEM = {
-    **{name: name for name in ["cadaver", "curl", "file", "git", "lftp", "litmus", "mmdebstrap", "npm", "oathtool"]},
+    **{name: name for name in ["cadaver", "curl", "file", "git", "lftp", "litmus", "mmdebstrap", "oathtool"]},
     **{name: name for name in ["faketime", "openssl", "runc", "skopeo", "sq", "sshfs", "strace", "unzip", "zip"]},
     **{name: name for name in ["busybox", "ffmpeg", "fscrypt"]},
     **dict.fromkeys(["scp", "sftp", "ssh", "ssh-keygen", "ssh-keyscan"], "openssh-client"),
@@ -46,7 +46,6 @@ SYSTEM = {
     "mkfs.ext4": "e2fsprogs",
     "mount.davfs": "davfs2",
     "mount.exfat-fuse": "exfat-fuse",
-    "node": "nodejs",
     "pgrep": "procps",
     "php": "php-cli",
     "samba": "samba-ad-dc",
@@ -78,6 +77,7 @@ CONDA = {
     "kube-apiserver": ["kubernetes-server"],
     "kubectl": ["kubernetes-client"],
     "minio": ["minio-server"],
+    **{name: ["nodejs=26"] for name in ["node", "npm"]},
     "rclone-current": ["rclone=1.73"],
     # The provider is installed in target/conda/plugins.
     "tofu": ["opentofu", "terraform-provider-restapi"],
@@ -219,7 +219,6 @@ def install_npm_packages(needs: set[str]) -> None:
     table, record = npm_requirements(), TARGET / "npm/installed.txt"
     if not (packages := to_install(record, table.values(), {table[need] for need in needs & table.keys()})):
         return
-    install_in_system(missing_packages(SYSTEM, {"node", "npm"}))
     if is_present("npm"):
         print("Installing npm packages:", *packages, flush=True)
         record.parent.mkdir(parents=True, exist_ok=True)
@@ -249,8 +248,8 @@ def install(names: Iterable[str]) -> None:
     unpack(missing_packages(UNPACKED, needs))
     install_libraries(needs)
     install_python_packages(needs)
+    install_conda_packages(needs | ({"npm"} if needs & npm_requirements().keys() else set()))
     install_npm_packages(needs)
-    install_conda_packages(needs)
 
 
 if __name__ == "__main__":

@@ -53,7 +53,7 @@ const RCLONE: Sender = Sender {
 };
 const LFTP: Sender = client("lftp", "4.9.2");
 const CURL: Sender = client("curl", "7.88");
-const FSSPEC: Sender = client("fsspec (Python)", "2026.9");
+const FSSPEC: Sender = client("fsspec (Python)", "2027.1");
 const JSCH: Sender = Sender {
     setup: r#"javac -J-XX:TieredStopAtLevel=1 -cp "$SHARE/java/jsch.jar" -d ~ "$DRIVERS/Send.java""#,
     command: r#"java -XX:TieredStopAtLevel=1 -cp "$SHARE/java/jsch.jar:$HOME" Send *"#,

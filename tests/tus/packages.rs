@@ -48,7 +48,7 @@ fn pass_on(mut client: TcpStream, target: u16, breaks: &AtomicUsize) -> std::io:
         passed += read;
         let must_break = passed > BREAK_AFTER_BYTES
             && breaks
-                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1))
+                .try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1))
                 .is_ok();
         if must_break {
             // The other thread keeps the connection to the server open.

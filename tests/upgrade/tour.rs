@@ -261,10 +261,7 @@ impl Tour {
         let mut body = body.as_bytes().to_vec();
         if let Some((name, directory)) = step.option("form").map(first_word) {
             let meta = json!({"files": [{"field": "f", "path": directory}]});
-            body = form(
-                &[("f", name, &body)],
-                Some(meta).filter(|_| !directory.is_empty()),
-            );
+            body = form(&[("f", name, &body)], (!directory.is_empty()).then_some(meta));
             fields.insert("Content-Type", "multipart/form-data; boundary=b0");
         } else if body.starts_with(b"{") {
             fields.insert("Content-Type", "application/json");

@@ -176,7 +176,7 @@ fn parse_elements(text: &str) -> Option<(Vec<Element>, BitSet, bool)> {
 
 fn literal(character: char) -> Element {
     Element {
-        ranges: vec![character..=character],
+        ranges: std::iter::once(character..=character).collect(),
         is_negated: false,
     }
 }

@@ -27,7 +27,6 @@ use super::session::Session;
 use super::session_state::{Policy, SessionState, TlsPolicy};
 
 /// Returns the handler of the FTP sessions that other nodes relay.
-#[must_use]
 pub fn relayed_sessions(ftp: Rc<FtpService>) -> RelayedFtpHandler {
     Box::new(move |session, connection| Box::pin(serve_relayed(Rc::clone(&ftp), session, connection)))
 }

@@ -14,7 +14,7 @@ use pgp::packet::{
     Packet, PacketParser, Signature, SignatureConfig, SignatureType, Subpacket, SubpacketData,
 };
 use pgp::types::{KeyVersion, Password, SigningKey, Timestamp};
-use rand::rngs::OsRng;
+use rand::rng;
 
 use crate::armor::ArmorText;
 use crate::error::MessageError;
@@ -74,7 +74,7 @@ pub(crate) fn write(
 }
 
 fn signature_config(signer: &dyn SigningKey) -> pgp::errors::Result<SignatureConfig> {
-    let mut config = SignatureConfig::from_key(OsRng, &Box::new(signer), SignatureType::Text)?;
+    let mut config = SignatureConfig::from_key(&mut rng(), &Box::new(signer), SignatureType::Text)?;
     config.hashed_subpackets = vec![
         Subpacket::regular(SubpacketData::IssuerFingerprint(signer.fingerprint()))?,
         Subpacket::regular(SubpacketData::SignatureCreationTime(Timestamp::now()))?,

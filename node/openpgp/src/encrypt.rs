@@ -5,7 +5,7 @@ use std::io::{Read, Write};
 use pgp::composed::{ArmorOptions, MessageBuilder};
 use pgp::crypto::sym::SymmetricKeyAlgorithm;
 use pgp::types::{KeyDetails as _, Password};
-use rand::rngs::OsRng;
+use rand::rng;
 
 use crate::key::{PgpKey, Purpose};
 
@@ -44,14 +44,14 @@ impl Encryption<'_> {
     /// must remember its own.
     pub fn run(&self, content: &mut dyn Read, message: &mut dyn Write) -> Result<(), EncryptError> {
         let failed = |error: pgp::errors::Error| EncryptError::Failed(error.to_string());
-        let mut builder = MessageBuilder::from_reader("", content).seipd_v1(OsRng, self.cipher());
+        let mut builder = MessageBuilder::from_reader("", content).seipd_v1(&mut rng(), self.cipher());
         for key in self.recipients {
             let part = key.current_part(Purpose::Encrypt, self.now_s);
             let part = part.ok_or_else(|| EncryptError::Recipient(key.fingerprint()))?;
             let mut subkeys = key.public.public_subkeys.iter();
             match subkeys.find(|subkey| subkey.fingerprint() == part.fingerprint) {
-                Some(subkey) => builder.encrypt_to_key(OsRng, subkey),
-                None => builder.encrypt_to_key(OsRng, &key.public.primary_key),
+                Some(subkey) => builder.encrypt_to_key(&mut rng(), subkey),
+                None => builder.encrypt_to_key(&mut rng(), &key.public.primary_key),
             }
             .map_err(failed)?;
         }
@@ -66,10 +66,10 @@ impl Encryption<'_> {
         }
         if self.has_armor {
             builder
-                .to_armored_writer(OsRng, ArmorOptions::default(), message)
+                .to_armored_writer(&mut rng(), ArmorOptions::default(), message)
                 .map_err(failed)
         } else {
-            builder.to_writer(OsRng, message).map_err(failed)
+            builder.to_writer(&mut rng(), message).map_err(failed)
         }
     }
 

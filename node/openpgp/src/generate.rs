@@ -5,7 +5,7 @@ use pgp::crypto::ecc_curve::ECCCurve;
 use pgp::crypto::hash::HashAlgorithm;
 use pgp::crypto::sym::SymmetricKeyAlgorithm;
 use pgp::types::{CompressionAlgorithm, KeyVersion, Password};
-use rand::rngs::OsRng;
+use rand::rng;
 
 use crate::key::{KeyError, PgpKey};
 
@@ -54,7 +54,7 @@ impl PgpKey {
             .subkey(subkey)
             .build()
             .map_err(KeyError::internal)?;
-        let secret = parameters.generate(OsRng).map_err(KeyError::internal)?;
+        let secret = parameters.generate(&mut rng()).map_err(KeyError::internal)?;
         Self::unlock(secret, &Password::empty())
     }
 }

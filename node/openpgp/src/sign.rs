@@ -5,7 +5,7 @@ use std::io::{self, BufRead, Write};
 use pgp::composed::{ArmorOptions, DetachedSignature, MessageBuilder};
 use pgp::ser::Serialize as _;
 use pgp::types::Password;
-use rand::rngs::OsRng;
+use rand::rng;
 
 use crate::cleartext;
 use crate::key::{PgpKey, Purpose};
@@ -78,16 +78,16 @@ impl Signing<'_> {
                 let mut builder = MessageBuilder::from_reader("", content);
                 builder.sign(signer, Password::empty(), signer.hash_alg());
                 if self.has_armor {
-                    builder.to_armored_writer(OsRng, ArmorOptions::default(), output)?;
+                    builder.to_armored_writer(&mut rng(), ArmorOptions::default(), output)?;
                 } else {
-                    builder.to_writer(OsRng, output)?;
+                    builder.to_writer(&mut rng(), output)?;
                 }
             }
             SignatureForm::Cleartext => cleartext::write(signer, content, output)?,
             SignatureForm::Detached => {
                 let (key, hash) = (Box::new(signer), signer.hash_alg());
                 let signature =
-                    DetachedSignature::sign_binary_data(OsRng, &key, &Password::empty(), hash, content)?;
+                    DetachedSignature::sign_binary_data(&mut rng(), &key, &Password::empty(), hash, content)?;
                 if self.has_armor {
                     signature.to_armored_writer(&mut output, ArmorOptions::default())?;
                 } else {

@@ -181,14 +181,14 @@ impl Watched<'_> {
         let score = if is_blob { of_blobs } else { of_others };
         match error {
             None => {
-                let _ = score.fetch_update(Relaxed, Relaxed, |score| score.checked_sub(1));
+                let _ = score.try_update(Relaxed, Relaxed, |score| score.checked_sub(1));
             }
             Some(error) if is_disk_failure(error) => {
                 let (_, last_file) =
                     std::mem::replace(&mut *watch.last_failure.lock(), (error.to_string(), file));
                 if file == 0 || file != last_file {
                     let raised = |score: u32| Some(SCORE_MAX.min(score + DISK_FAILURE_WEIGHT));
-                    let _ = score.fetch_update(Relaxed, Relaxed, raised);
+                    let _ = score.try_update(Relaxed, Relaxed, raised);
                 }
                 watch.failures.fetch_add(1, Relaxed);
                 let is_change = !matches!(self.operation.class(), Class::Read);

@@ -126,7 +126,7 @@ impl Lanes {
                 _ if sent.has(number) => {}
                 Some(lane) => {
                     let (reply, is_in_window) = lane.call(request, payload);
-                    sent.add(number, Some(reply).filter(|_| !(precedes_sync && is_in_window)));
+                    sent.add(number, (!(precedes_sync && is_in_window)).then_some(reply));
                 }
                 None => has_all = false,
             }

@@ -148,7 +148,7 @@ impl TreeWorker {
         }
         new.persist()?;
         let audit = system::prepare_audit(&new, staging.stages_rows(), &frame.payload);
-        let kept = Some(new).filter(|_| staging.stages_rows());
+        let kept = staging.stages_rows().then_some(new);
         staging.switch()?;
         audit(root);
         // Clients wait for this reply. Rows can wait for the tree, since the log has their changes.

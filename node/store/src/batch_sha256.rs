@@ -123,7 +123,7 @@ fn passes_self_test(hash: impl Fn(&[&[u8]]) -> Vec<[u8; 32]>, lanes: usize) -> b
 #[cfg(test)]
 mod tests {
     use rand::rngs::SmallRng;
-    use rand::{Rng as _, SeedableRng as _};
+    use rand::{RngExt as _, SeedableRng as _};
 
     use super::*;
 
@@ -144,10 +144,10 @@ mod tests {
         let mut random = SmallRng::seed_from_u64(1);
         for count in 0..70 {
             // Similar lengths share the lanes, and these cross the ends of blocks.
-            let shortest = random.gen_range(0..8000) * (count % 3);
+            let shortest = random.random_range(0..8000) * (count % 3);
             let (mut batch, mut sums) = (Vec::new(), Vec::new());
             for _ in 0..count {
-                let mut content = vec![0; shortest + random.gen_range(0..200)];
+                let mut content = vec![0; shortest + random.random_range(0..200)];
                 random.fill(content.as_mut_slice());
                 let (reply, pending) = oneshot::channel();
                 sums.push((sha256_of(&content), pending));

@@ -145,9 +145,8 @@ impl HotFiles {
         let memory_bytes = machine_bytes.min(limit_bytes.unwrap_or(u64::MAX));
         let all_bytes = (memory_bytes / MEMORY_PART).min(ALL_FILES_MAX_BYTES);
         let bytes = all_bytes / shards.max(1) as u64;
-        let files = usize::try_from(bytes / (2 * FILE_EXTRA_BYTES)).unwrap_or(usize::MAX);
         Rc::new(Self {
-            files: RefCell::new(Cache::with_weighter(files, bytes, FileWeighter)),
+            files: RefCell::new(Cache::with_weighter(bytes, FileWeighter)),
             seen: (0..SEEN_FILES_COUNT).map(|_| Cell::new(0)).collect(),
             has_pictures: Cell::new(false),
             memory_files: Rc::new(MemoryFiles::new(bytes / 2)),

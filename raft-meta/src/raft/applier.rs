@@ -1,21 +1,18 @@
 //! Adapter between openraft and the state machine.
 
+use std::io;
 use std::sync::Arc;
 
-use openraft::storage::RaftStateMachine;
-use openraft::{
-    AnyError, Entry, EntryPayload, LogId, LogIdOptionExt, OptionalSend, RaftSnapshotBuilder, Snapshot,
-    SnapshotMeta, StorageError, StorageIOError,
-};
+use futures::{Stream, TryStreamExt as _};
+use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::{EntryPayload, LogIdOptionExt, OptionalSend, RaftSnapshotBuilder};
 use tokio::sync::{Mutex, OwnedMutexGuard, watch};
 
 use super::snapshot::SnapshotData;
-use super::type_config::{Answers, Mark, MemberAddress, StoredMembers, Types};
+use super::type_config::{Answers, Id, Mark, Snapshot, SnapshotMeta, StoredMembers, Types};
 use crate::blocking::spawn_blocking;
 use crate::limits::APPLY_INLINE_MAX_BYTES;
-use crate::state_machine::{MachineError, StateMachine};
-
-type Failure = StorageError<u64>;
+use crate::state_machine::{MachineError, MachineInstall, StateMachine};
 
 /// The state machine, with a lock that serialises its changes.
 pub(crate) struct Applier {
@@ -43,14 +40,6 @@ pub(crate) struct OpenraftAdapter {
 /// Creates snapshots for openraft.
 pub(crate) struct Builder(Arc<Applier>);
 
-fn read_failed(error: &MachineError) -> Failure {
-    StorageIOError::read_state_machine(AnyError::new(error)).into()
-}
-
-fn write_failed(error: &MachineError) -> Failure {
-    StorageIOError::write_state_machine(AnyError::new(error)).into()
-}
-
 fn mark_of(bytes: Option<&[u8]>) -> Result<Mark, MachineError> {
     let damaged = || MachineError::Damaged("cannot decode the mark".to_owned());
     bytes.map_or_else(
@@ -62,11 +51,11 @@ fn mark_of(bytes: Option<&[u8]>) -> Result<Mark, MachineError> {
 /// Runs blocking work on a thread where it delays nobody.
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, MachineError> + Send + 'static,
-) -> Result<T, Failure> {
+) -> io::Result<T> {
     spawn_blocking(work)
         .await
-        .map_err(|error| Failure::from(StorageIOError::write_state_machine(AnyError::new(&error))))?
-        .map_err(|error| write_failed(&error))
+        .map_err(io::Error::other)?
+        .map_err(io::Error::other)
 }
 
 impl Applier {
@@ -84,9 +73,8 @@ impl Applier {
 
     /// Waits until the synced state covers the entry at `index`, and syncs it if needed.
     ///
-    /// The entry is applied, or part of a snapshot that openraft is about to install. Returns false if the state
-    /// machine stops instead.
-    pub(crate) async fn persist_upto(&self, index: u64) -> Result<bool, Failure> {
+    /// The entry is applied, or part of a snapshot. Returns false if the state machine stops instead.
+    pub(crate) async fn persist_upto(&self, index: u64) -> io::Result<bool> {
         if self.persisted.borrow().entries <= index {
             let turn = self.turn().await;
             self.persist(&turn).await?;
@@ -102,7 +90,7 @@ impl Applier {
             .send_modify(|now| now.entries = now.entries.max(entries));
     }
 
-    async fn persist(&self, _turn: &OwnedMutexGuard<()>) -> Result<(), Failure> {
+    async fn persist(&self, _turn: &OwnedMutexGuard<()>) -> io::Result<()> {
         let machine = Arc::clone(&self.machine);
         let applied = blocking(move || {
             let applied = machine.applied()?;
@@ -110,19 +98,19 @@ impl Applier {
             Ok(applied)
         })
         .await?;
-        let mark = mark_of(applied.as_deref()).map_err(|error| read_failed(&error))?;
+        let mark = mark_of(applied.as_deref()).map_err(io::Error::other)?;
         self.set_persisted(mark.applied.next_index());
         Ok(())
     }
 
     /// Returns a snapshot of the current rows.
-    async fn view(&self) -> Result<Snapshot<Types>, Failure> {
+    async fn view(&self) -> io::Result<Snapshot> {
         let machine = Arc::clone(&self.machine);
         let view = blocking(move || machine.snapshot()).await?;
-        let mark = mark_of(view.mark()).map_err(|error| read_failed(&error))?;
+        let mark = mark_of(view.mark()).map_err(io::Error::other)?;
         Ok(Snapshot {
-            meta: meta(&mark),
-            snapshot: Box::new(SnapshotData::Outgoing(view)),
+            meta: mark.into(),
+            snapshot: SnapshotData::Outgoing(view),
         })
     }
 
@@ -134,26 +122,12 @@ impl Applier {
         commands: Vec<Option<Vec<u8>>>,
         bytes: usize,
         mark: Vec<u8>,
-    ) -> Result<Vec<Vec<u8>>, Failure> {
+    ) -> io::Result<Vec<Vec<u8>>> {
         if bytes <= APPLY_INLINE_MAX_BYTES {
-            return self
-                .machine
-                .apply(commands, &mark)
-                .map_err(|error| write_failed(&error));
+            return self.machine.apply(commands, &mark).map_err(io::Error::other);
         }
         let machine = Arc::clone(&self.machine);
         blocking(move || machine.apply(commands, &mark)).await
-    }
-}
-
-fn meta(mark: &Mark) -> SnapshotMeta<u64, MemberAddress> {
-    let name = mark.applied.map_or_else(String::new, |id| {
-        format!("{}-{}-{}", id.leader_id.term, id.leader_id.node_id, id.index)
-    });
-    SnapshotMeta {
-        last_log_id: mark.applied,
-        last_membership: mark.members.clone(),
-        snapshot_id: name,
     }
 }
 
@@ -165,8 +139,14 @@ impl OpenraftAdapter {
     }
 
     /// Returns the last applied entry.
-    pub(crate) fn applied(&self) -> Option<LogId<u64>> {
+    pub(crate) fn applied(&self) -> Option<Id> {
         self.mark.applied
+    }
+
+    /// Prepares the state machine for the rows of a snapshot.
+    pub(crate) async fn begin_receiving_snapshot(&self) -> io::Result<Box<dyn MachineInstall>> {
+        let machine = Arc::clone(&self.applier.machine);
+        blocking(move || machine.install()).await
     }
 }
 
@@ -177,22 +157,24 @@ impl Drop for OpenraftAdapter {
 }
 
 impl RaftStateMachine<Types> for OpenraftAdapter {
+    type SnapshotData = SnapshotData;
     type SnapshotBuilder = Builder;
 
-    async fn applied_state(&mut self) -> Result<(Option<LogId<u64>>, StoredMembers), Failure> {
+    async fn applied_state(&mut self) -> io::Result<(Option<Id>, StoredMembers)> {
         Ok((self.mark.applied, self.mark.members.clone()))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Answers>, Failure>
+    async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry<Types>> + OptionalSend,
-        I::IntoIter: OptionalSend,
+        S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + OptionalSend,
     {
         let mut commands = Vec::new();
         let mut bytes = 0;
         // Number of commands per entry; `None` for an entry without commands.
         let mut counts = Vec::new();
-        for entry in entries {
+        let mut responders = Vec::new();
+        while let Some((entry, responder)) = entries.try_next().await? {
+            responders.push(responder);
             self.mark.applied = Some(entry.log_id);
             match entry.payload {
                 EntryPayload::Blank => {
@@ -206,8 +188,7 @@ impl RaftStateMachine<Types> for OpenraftAdapter {
                 }
                 EntryPayload::Normal(list) => {
                     let split = list.split().ok_or_else(|| {
-                        let damaged = AnyError::error("cannot decode the commands of an entry");
-                        Failure::from(StorageIOError::read_log_entry(entry.log_id, damaged))
+                        io::Error::other(format!("cannot decode the commands of entry {}", entry.log_id))
                     })?;
                     bytes += list.0.len();
                     counts.push(Some(split.len()));
@@ -225,36 +206,29 @@ impl RaftStateMachine<Types> for OpenraftAdapter {
                 "the state machine returned {} replies to {expected} commands",
                 answers.len()
             );
-            return Err(write_failed(&MachineError::Damaged(wrong)));
+            return Err(io::Error::other(MachineError::Damaged(wrong)));
         }
         let mut answers = answers.into_iter();
-        Ok(counts
-            .into_iter()
-            .map(|count| match count {
+        for (count, responder) in counts.into_iter().zip(responders) {
+            let own = match count {
                 Some(count) => Answers(answers.by_ref().take(count).collect()),
                 None => {
                     answers.next();
                     Answers::default()
                 }
-            })
-            .collect())
+            };
+            if let Some(responder) = responder {
+                responder.send(own);
+            }
+        }
+        Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {
         Builder(Arc::clone(&self.applier))
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<SnapshotData>, Failure> {
-        let machine = Arc::clone(&self.applier.machine);
-        let install = blocking(move || machine.install()).await?;
-        Ok(Box::new(SnapshotData::Incoming(install)))
-    }
-
-    async fn install_snapshot(
-        &mut self,
-        meta: &SnapshotMeta<u64, MemberAddress>,
-        snapshot: Box<SnapshotData>,
-    ) -> Result<(), Failure> {
+    async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: SnapshotData) -> io::Result<()> {
         let mark = Mark {
             applied: meta.last_log_id,
             members: meta.last_membership.clone(),
@@ -268,7 +242,7 @@ impl RaftStateMachine<Types> for OpenraftAdapter {
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<Types>>, Failure> {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         if self.mark.applied.is_none() {
             return Ok(None);
         }
@@ -277,8 +251,10 @@ impl RaftStateMachine<Types> for OpenraftAdapter {
 }
 
 impl RaftSnapshotBuilder<Types> for Builder {
+    type SnapshotData = SnapshotData;
+
     /// Syncs the applied state, so that the log can be purged up to there. The live rows are the snapshot.
-    async fn build_snapshot(&mut self) -> Result<Snapshot<Types>, Failure> {
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let turn = self.0.turn().await;
         self.0.persist(&turn).await?;
         self.0.view().await

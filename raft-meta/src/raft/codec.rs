@@ -17,10 +17,9 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use filegrid_common::chunk::{self, Chunk};
-use openraft::Vote;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, VoteRequest, VoteResponse};
 
-use super::type_config::{Id, Mark, Types, entry_id, entry_of_record, entry_to_record, log_id};
+use super::type_config::{Id, Mark, Types, Vote, entry_id, entry_of_record, entry_to_record, log_id};
 use crate::log::record::{ENTRY_HEAD_BYTES, Entry, get_id, put_id};
 
 fn put_log_id(to: &mut impl BufMut, id: Option<&Id>) {
@@ -31,13 +30,13 @@ fn get_log_id(from: &mut impl Buf) -> Option<Option<Id>> {
     Some(get_id(from)?.map(log_id))
 }
 
-fn put_vote(to: &mut impl BufMut, vote: &Vote<u64>) {
+fn put_vote(to: &mut impl BufMut, vote: &Vote) {
     to.put_u64_le(vote.leader_id.term);
     to.put_u64_le(vote.leader_id.node_id);
     to.put_u8(u8::from(vote.committed));
 }
 
-fn get_vote(from: &mut impl Buf) -> Option<Vote<u64>> {
+fn get_vote(from: &mut impl Buf) -> Option<Vote> {
     let (term, member) = (from.try_get_u64_le().ok()?, from.try_get_u64_le().ok()?);
     match from.try_get_u8().ok()? {
         0 => Some(Vote::new(term, member)),
@@ -51,19 +50,19 @@ fn all_read<T>(rest: &impl Buf, value: T) -> Option<T> {
     (!rest.has_remaining()).then_some(value)
 }
 
-pub(super) fn write_vote_request(request: &VoteRequest<u64>) -> Bytes {
+pub(super) fn write_vote_request(request: &VoteRequest<Types>) -> Bytes {
     let mut to = BytesMut::with_capacity(64);
     put_vote(&mut to, &request.vote);
     put_log_id(&mut to, request.last_log_id.as_ref());
     to.freeze()
 }
 
-pub(super) fn read_vote_request(mut from: Bytes) -> Option<VoteRequest<u64>> {
+pub(super) fn read_vote_request(mut from: Bytes) -> Option<VoteRequest<Types>> {
     let request = VoteRequest::new(get_vote(&mut from)?, get_log_id(&mut from)?);
     all_read(&from, request)
 }
 
-pub(super) fn write_vote_answer(answer: &VoteResponse<u64>) -> Bytes {
+pub(super) fn write_vote_answer(answer: &VoteResponse<Types>) -> Bytes {
     let mut to = BytesMut::with_capacity(64);
     put_vote(&mut to, &answer.vote);
     to.put_u8(u8::from(answer.vote_granted));
@@ -71,7 +70,7 @@ pub(super) fn write_vote_answer(answer: &VoteResponse<u64>) -> Bytes {
     to.freeze()
 }
 
-pub(super) fn read_vote_answer(mut from: Bytes) -> Option<VoteResponse<u64>> {
+pub(super) fn read_vote_answer(mut from: Bytes) -> Option<VoteResponse<Types>> {
     let vote = get_vote(&mut from)?;
     let granted = from.try_get_u8().ok()? == 1;
     let answer = VoteResponse::new(vote, get_log_id(&mut from)?, granted);
@@ -128,16 +127,13 @@ pub(super) fn read_append(mut from: Bytes) -> Option<AppendEntriesRequest<Types>
     all_read(&from, request)
 }
 
-pub(super) fn write_append_answer(answer: &AppendEntriesResponse<u64>) -> Bytes {
+/// Encodes the reply to an append. A follower accepts all entries or none, and the layout has no hint for a conflict.
+pub(super) fn write_append_answer(answer: &AppendResult<Types>) -> Bytes {
     let mut to = BytesMut::with_capacity(32);
     match answer {
-        AppendEntriesResponse::Success => to.put_u8(0),
-        AppendEntriesResponse::PartialSuccess(upto) => {
-            to.put_u8(1);
-            put_log_id(&mut to, upto.as_ref());
-        }
-        AppendEntriesResponse::Conflict => to.put_u8(2),
-        AppendEntriesResponse::HigherVote(vote) => {
+        Ok(_) => to.put_u8(0),
+        Err(AppendError::Conflict { .. }) => to.put_u8(2),
+        Err(AppendError::HigherVote(vote)) => {
             to.put_u8(3);
             put_vote(&mut to, vote);
         }
@@ -145,25 +141,33 @@ pub(super) fn write_append_answer(answer: &AppendEntriesResponse<u64>) -> Bytes 
     to.freeze()
 }
 
-pub(super) fn read_append_answer(mut from: Bytes) -> Option<AppendEntriesResponse<u64>> {
+/// Decodes the reply to an append of the entries after `previous`, up to `last`.
+pub(super) fn read_append_answer(
+    mut from: Bytes,
+    previous: Option<Id>,
+    last: Option<Id>,
+) -> Option<AppendResult<Types>> {
     let answer = match from.try_get_u8().ok()? {
-        0 => AppendEntriesResponse::Success,
-        1 => AppendEntriesResponse::PartialSuccess(get_log_id(&mut from)?),
-        2 => AppendEntriesResponse::Conflict,
-        3 => AppendEntriesResponse::HigherVote(get_vote(&mut from)?),
+        0 => Ok(last),
+        1 => Ok(get_log_id(&mut from).filter(|upto| (previous..=last).contains(upto))?),
+        2 => Err(AppendError::Conflict {
+            log_id: previous?,
+            hint: None,
+        }),
+        3 => Err(AppendError::HigherVote(get_vote(&mut from)?)),
         _ => return None,
     };
     all_read(&from, answer)
 }
 
-pub(super) fn write_snapshot_begin(vote: &Vote<u64>, mark: &Mark) -> Bytes {
+pub(super) fn write_snapshot_begin(vote: &Vote, mark: &Mark) -> Bytes {
     let mut to = BytesMut::new();
     put_vote(&mut to, vote);
     to.put_slice(&mark.write());
     to.freeze()
 }
 
-pub(super) fn read_snapshot_begin(mut from: Bytes) -> Option<(Vote<u64>, Mark)> {
+pub(super) fn read_snapshot_begin(mut from: Bytes) -> Option<(Vote, Mark)> {
     let vote = get_vote(&mut from)?;
     Some((vote, Mark::read(&from)?))
 }
@@ -195,25 +199,25 @@ pub(super) fn read_snapshot_end(mut from: Bytes) -> Option<(u64, u32)> {
     all_read(&from, end)
 }
 
-pub(super) fn write_vote(vote: &Vote<u64>) -> Bytes {
+pub(super) fn write_vote(vote: &Vote) -> Bytes {
     let mut to = BytesMut::with_capacity(17);
     put_vote(&mut to, vote);
     to.freeze()
 }
 
-pub(super) fn read_vote(mut from: Bytes) -> Option<Vote<u64>> {
+pub(super) fn read_vote(mut from: Bytes) -> Option<Vote> {
     let vote = get_vote(&mut from)?;
     all_read(&from, vote)
 }
 
 #[cfg(test)]
 mod tests {
-    use openraft::{Entry, EntryPayload};
+    use openraft::EntryPayload;
     use proptest::prelude::*;
 
     use super::*;
     use crate::log::record::EntryId;
-    use crate::raft::type_config::Commands;
+    use crate::raft::type_config::{Commands, Entry, first_entry};
 
     fn id(term: u64, index: u64) -> Id {
         log_id(EntryId {
@@ -223,6 +227,34 @@ mod tests {
         })
     }
 
+    #[test]
+    fn replies_to_appends_keep_their_layout() {
+        let previous = id(1, 4);
+        let last = Some(id(1, 6));
+        let conflict = AppendError::Conflict {
+            log_id: previous,
+            hint: None,
+        };
+        let higher = AppendError::HigherVote(Vote::new_committed(7, 2));
+        for (answer, bytes) in [
+            (Ok(last), &b"\0"[..]),
+            (Err(conflict), b"\x02"),
+            (Err(higher), b"\x03\x07\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x01"),
+        ] {
+            assert_eq!(write_append_answer(&answer), bytes);
+            assert_eq!(
+                read_append_answer(bytes.into(), Some(previous), last),
+                Some(answer)
+            );
+        }
+    }
+
+    #[test]
+    fn the_first_entry_names_no_leader() {
+        let first = entry_to_record(first_entry(&[(3, String::new())].into())).id;
+        assert_eq!([first.term, first.leader, first.index], [0; 3]);
+    }
+
     proptest! {
         #[test]
         fn an_append_is_read_as_written(
@@ -230,7 +262,7 @@ mod tests {
             commands in proptest::collection::vec(any::<Vec<u8>>(), 0..10),
         ) {
             let before = u64::from(before);
-            let entries: Vec<_> = commands.iter().zip(before + 1..).map(|(command, index)| Entry::<Types> {
+            let entries: Vec<_> = commands.iter().zip(before + 1..).map(|(command, index)| Entry {
                 log_id: id(term, index),
                 payload: EntryPayload::Normal(Commands::one(command)),
             }).collect();
@@ -256,7 +288,7 @@ mod tests {
             let _ = read_append(bytes.clone());
             let _ = read_vote_request(bytes.clone());
             let _ = read_vote_answer(bytes.clone());
-            let _ = read_append_answer(bytes.clone());
+            let _ = read_append_answer(bytes.clone(), None, Some(id(1, 1)));
             let _ = read_snapshot_begin(bytes.clone());
             let _ = read_rows(bytes.clone());
             let _ = read_snapshot_end(bytes);

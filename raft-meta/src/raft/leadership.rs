@@ -8,10 +8,9 @@ use openraft::ServerState;
 use super::type_config::Raft;
 use crate::limits::LEADER_TIMEOUT_S;
 
-/// Checks that this member leads and that a majority has replied to it, by Raft's last report.
+/// Checks that this member leads, by Raft's last report.
 ///
-/// A leader that restarts continues in its term, even if it was replaced meanwhile. The commands that it accepted
-/// until it learns that would have an unknown outcome.
+/// A follower thus forwards a command without waiting for Raft's task, which may be writing to the disk.
 ///
 /// # Errors
 ///
@@ -19,7 +18,7 @@ use crate::limits::LEADER_TIMEOUT_S;
 pub(super) fn check(raft: &Raft) -> Result<(), Option<Destination>> {
     let receiver = raft.metrics();
     let metrics = receiver.borrow();
-    if metrics.state == ServerState::Leader && metrics.millis_since_quorum_ack.is_some() {
+    if metrics.state == ServerState::Leader {
         return Ok(());
     }
     let leader = metrics.current_leader.filter(|leader| *leader != metrics.id);
@@ -34,8 +33,8 @@ pub(super) fn check(raft: &Raft) -> Result<(), Option<Destination>> {
 ///
 /// Returns `None` if it is still missing some seconds after the leadership ended.
 ///
-/// The next leader usually commits or truncates the entry in that time. But if a snapshot replaces the entry,
-/// openraft never replies.
+/// The next leader usually commits or replaces the entry in that time. But openraft does not reply as long as no
+/// leader reaches this member.
 pub(super) async fn wait_for_reply<T>(raft: &Raft, reply: impl Future<Output = T>) -> Option<T> {
     let mut server = raft.server_metrics();
     let abandoned = async {

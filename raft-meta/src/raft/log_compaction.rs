@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use openraft::LogIdOptionExt;
+use tokio::sync::watch;
 
 use super::options::Retention;
 use super::type_config::Raft;
@@ -14,8 +15,8 @@ use crate::log::Log;
 /// Minimum interval between two checks.
 const EVERY: Duration = Duration::from_millis(500);
 
-/// Runs until the member stops.
-pub(super) async fn run(raft: Raft, log: Log, retention: Retention) {
+/// Runs until the member stops. Publishes the number of entries to purge in `purging`.
+pub(super) async fn run(raft: Raft, log: Log, retention: Retention, purging: watch::Sender<u64>) {
     let metrics = raft.metrics();
     let mut ended = raft.metrics();
     let mut data = raft.data_metrics();
@@ -53,8 +54,11 @@ pub(super) async fn run(raft: Raft, log: Log, retention: Retention) {
         // A follower that needs older entries receives a snapshot.
         let kept = log.keep_from(retention.keep_entries, retention.keep_bytes);
         let upto = kept.unwrap_or(u64::MAX).min(persisted);
-        if upto > purged && raft.trigger().purge_log(upto - 1).await.is_err() {
-            return;
+        if upto > purged {
+            if raft.trigger().purge_log(upto - 1).await.is_err() {
+                return;
+            }
+            purging.send_replace(upto);
         }
     }
 }

@@ -1,18 +1,17 @@
 //! A running member.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use filegrid_common::cluster_version::Level;
 use filegrid_common::rpc::{Destination, Method, Transport};
 use filegrid_common::tasks;
-use openraft::LogIdOptionExt;
-use openraft::error::{CheckIsLeaderError, RaftError};
+use openraft::errors::{Fatal, LinearizableReadError, RaftError};
+use openraft::{LinearizerOption, LogIdOptionExt, ReadPolicy};
 use tokio::sync::{Mutex, watch};
-use tokio::time::Instant;
 
 use super::addresses::AddressBook;
 use super::applier::{Applier, OpenraftAdapter};
@@ -25,7 +24,7 @@ use super::retry::{AttemptError, retry};
 use super::rpc_handler::RaftHandler;
 use super::split_transport::SplitTransport;
 use super::status::Status;
-use super::type_config::{Commands, Raft, addresses_of};
+use super::type_config::{Commands, Raft, first_entry};
 use crate::limits::{COMMAND_MAX_BYTES, DISK_FREE_MIN_BYTES, DISK_SPACE_INTERVAL, DISK_STALL_MAX};
 use crate::log::Log;
 use crate::state_machine::StateMachine;
@@ -50,16 +49,10 @@ pub(super) struct Inner {
     rpc: RaftHandler,
     /// Locked while a task changes the members, which can take two entries.
     pub(super) changing_members: Mutex<()>,
-    /// Set if this member led when it stopped.
-    ///
-    /// Contains that term, and the number of entries in the log at the restart.
-    resumed: Option<(u64, u64)>,
     /// Becomes true when the cluster has removed this member.
     removed: watch::Receiver<bool>,
     /// True while this member must not propose entries.
     pub(super) paused: watch::Sender<bool>,
-    /// Last term with a leader, and the time at which this member has learned of that leader.
-    pub(super) last_election: watch::Receiver<(u64, Instant)>,
     /// Cluster version, which a new member must have reached.
     pub(super) required_level: parking_lot::Mutex<Level>,
 }
@@ -86,27 +79,37 @@ impl Member {
         let failed = |error: &dyn std::error::Error| StartError::Raft(error.to_string());
         let state_machine = OpenraftAdapter::new(Arc::clone(&applier))?;
         let (removed, is_removed) = watch::channel(false);
-        let started = Arc::new(OnceLock::new());
+        let purging = watch::Sender::new(0);
         let network = Network {
             carrier: Arc::clone(&carrier),
             removed,
-            member: Arc::clone(&started),
-            heartbeat_interval: Duration::from_millis(options.timing.heartbeat_ms),
+            purging: purging.subscribe(),
+            heartbeat_timeout: Duration::from_millis(options.timing.election_min_ms),
         };
-        let vote = log.state().vote;
-        let resumed = vote
-            .filter(|vote| vote.granted && vote.member == options.id)
-            .map(|vote| (vote.term, log.last().map_or(0, |last| last.index + 1)));
         let mut store = LogStore::new(log.clone(), applier);
         if let Some(applied) = state_machine.applied() {
             store.align_with(applied).await.map_err(|error| failed(&error))?;
         }
         let entries = log.last().map_or(0, |last| last.index + 1);
+        let is_unused = entries == 0 && log.state().vote.is_none();
+        let first_members = options.first_members.as_ref().filter(|_| is_unused);
+        if let Some(members) = first_members {
+            if !members.contains_key(&options.id) {
+                return Err(StartError::Raft(format!(
+                    "cannot create the cluster: member {} is not among its first members",
+                    options.id
+                )));
+            }
+            store
+                .write([first_entry(members)])
+                .await
+                .map_err(|error| failed(&error))?;
+        }
+        let is_new_cluster = first_members.is_some();
         let raft = Raft::new(options.id, config, network, store, state_machine)
             .await
             .map_err(|error| failed(&error))?;
         let (paused, is_paused) = watch::channel(false);
-        let (elections, last_election) = watch::channel((0, Instant::now()));
         let proposer = Proposer::start(EntryProposer {
             raft: raft.clone(),
             carrier: Arc::clone(&carrier),
@@ -114,7 +117,7 @@ impl Member {
         });
         let member = Self {
             inner: Arc::new(Inner {
-                rpc: RaftHandler::new(raft.clone()),
+                rpc: RaftHandler::new(raft.clone(), paused.subscribe()),
                 options,
                 raft,
                 log,
@@ -123,23 +126,21 @@ impl Member {
                 addresses,
                 highest_number: entries.into(),
                 changing_members: Mutex::new(()),
-                resumed,
                 removed: is_removed,
                 paused,
-                last_election,
                 required_level: Level::BASE.into(),
                 is_low_on_space: AtomicBool::new(false),
             }),
         };
-        started.get_or_init(|| Arc::downgrade(&member.inner));
-        member.initialize().await?;
+        member.begin_first_election(is_new_cluster).await?;
         let inner = &member.inner;
         tasks::spawn(log_compaction::run(
             inner.raft.clone(),
             inner.log.clone(),
             inner.options.retention,
+            purging,
         ));
-        tasks::spawn(note_leader_changes(inner.raft.clone(), elections));
+        tasks::spawn(note_leader_changes(inner.raft.clone()));
         tasks::spawn(member.clone().complete_interrupted_changes());
         if !inner.options.address.is_empty() {
             tasks::spawn(member.clone().announce_address());
@@ -147,19 +148,15 @@ impl Member {
         Ok(member)
     }
 
-    /// Initialises a new cluster if needed. A member without others starts its election at once.
-    async fn initialize(&self) -> Result<(), StartError> {
-        let Inner { raft, options, .. } = &*self.inner;
-        let failed = |error: &dyn std::error::Error| StartError::Raft(error.to_string());
-        let made = raft.is_initialized().await.map_err(|error| failed(&error))?;
-        if let Some(members) = options.first_members.as_ref().filter(|_| !made) {
-            return raft
-                .initialize(addresses_of(members))
-                .await
-                .map_err(|error| failed(&error));
-        }
-        let alone = self.status().members.iter().filter(|member| member.voter).count() == 1;
-        if alone && made {
+    /// Stands for election at once if the cluster is new or has only one voter.
+    async fn begin_first_election(&self, is_new_cluster: bool) -> Result<(), StartError> {
+        // The reply also shows that Raft's task has made its first report, which `status` reads.
+        let raft = &self.inner.raft;
+        let voters = raft.with_raft_state(|state| state.membership_state.effective().voter_ids().count());
+        let voters = voters
+            .await
+            .map_err(|error| StartError::Raft(error.to_string()))?;
+        if is_new_cluster || voters == 1 {
             self.elect().await.map_err(StartError::Raft)?;
         }
         Ok(())
@@ -238,17 +235,12 @@ impl Member {
 
     /// Returns the number of entries that must be applied before a read, if this member leads.
     pub(super) async fn read_index(&self) -> Result<u64, (String, Option<Destination>)> {
-        match self.inner.raft.get_read_log_id().await {
-            Ok((committed, _)) => {
-                let term = committed.map(|id| id.leader_id.term);
-                // A leader that continues in its term after a restart may know an older commit than it has
-                // confirmed to clients. All entries that it confirmed are in the log with which it started.
-                let resumed = self.inner.resumed.filter(|resumed| Some(resumed.0) == term);
-                Ok(committed
-                    .next_index()
-                    .max(resumed.map_or(0, |(_, entries)| entries)))
-            }
-            Err(RaftError::APIError(CheckIsLeaderError::ForwardToLeader(to))) => {
+        // The heartbeat that confirms the read may have to wait for the reply to the previous heartbeat.
+        let limit = 2 * Duration::from_millis(self.inner.options.timing.heartbeat_ms);
+        let option = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(limit);
+        match self.inner.raft.get_read_linearizer(option).await {
+            Ok(confirmed) => Ok(confirmed.read_log_id().index() + 1),
+            Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(to))) => {
                 Err(("no member leads".to_owned(), destination(to)))
             }
             Err(error) => Err((error.to_string(), None)),
@@ -344,7 +336,7 @@ impl Member {
     async fn broken(&self) -> String {
         let mut metrics = self.inner.raft.metrics();
         let failed = metrics.wait_for(|now| {
-            let stopped = Err(openraft::error::Fatal::Stopped);
+            let stopped = Err(Fatal::Stopped);
             now.running_state.is_err() && now.running_state != stopped
         });
         if let Ok(now) = failed.await
@@ -357,7 +349,7 @@ impl Member {
 
     /// Stands for election.
     pub(super) async fn elect(&self) -> Result<(), String> {
-        let elected = self.inner.raft.trigger().elect().await;
+        let elected = self.inner.raft.trigger().elect(false).await;
         elected.map_err(|error| error.to_string())
     }
 
@@ -378,29 +370,29 @@ impl Member {
     }
 }
 
-/// Notes each new leader, and stops the Raft timer while this member is the only one.
-async fn note_leader_changes(raft: Raft, elections: watch::Sender<(u64, Instant)>) {
+/// Logs each new leader, and stops the heartbeat timer while this member is the only one.
+async fn note_leader_changes(raft: Raft) {
     let mut server = raft.server_metrics();
     let mut last = None;
     loop {
-        let (now, alone) = {
-            let server = server.borrow_and_update();
-            let voters = server.membership_config.voter_ids().count();
-            let others = server.membership_config.nodes().count() > 1;
-            let leads = server.current_leader == Some(server.id);
-            (
-                server
-                    .current_leader
-                    .map(|leader| (server.vote.leader_id.term, leader)),
-                leads && voters == 1 && !others,
-            )
-        };
-        raft.runtime_config().tick(!alone);
-        if now.is_some() && now != last {
-            let (term, leader) = now.unwrap_or_default();
-            tracing::info!(leader, term, "the metadata cluster has a leader");
-            elections.send_replace((term, Instant::now()));
-            last = now;
+        let report = server.borrow_and_update().clone();
+        let has_others = report.membership_config.membership().nodes().count() > 1;
+        let is_alone = report.current_leader == Some(report.id) && !has_others;
+        // A follower reports after each heartbeat, and setting the switch wakes Raft's task.
+        if raft.runtime_config().is_tick_enabled() == is_alone {
+            raft.runtime_config().tick(!is_alone);
+        }
+        // The reported vote is the synced one, which can lag behind the leader.
+        let vote = report.vote;
+        let is_current = vote.committed && report.current_leader == Some(vote.leader_id.node_id);
+        if is_current && last != Some(vote) {
+            let leader = vote.leader_id.node_id;
+            tracing::info!(
+                leader,
+                term = vote.leader_id.term,
+                "the metadata cluster has a leader"
+            );
+            last = Some(vote);
         }
         if server.changed().await.is_err() {
             return;

@@ -1,8 +1,9 @@
 //! Adding, promoting and removing members, and transfer of leadership.
 //!
-//! The leader hands over by an election that it requests, because openraft has no transfer. It stops proposing, and the
-//! chosen member stands for election once it has all entries. Followers grant no vote during their lease, but the
-//! leader does, which is a majority of three. With more voters, the leader first sends no heartbeats for a lease.
+//! The leader hands over by an election that it requests, because members with openraft 0.9 have no message for a
+//! transfer. It stops proposing, and the chosen member stands for election once it has all entries. Followers grant no
+//! vote during their lease, but the leader does, which is a majority of three. With more voters, the leader first sends
+//! no heartbeats for a lease.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,7 +13,7 @@ use filegrid_common::rpc::{CallError, Method, RpcError};
 use futures::StreamExt as _;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
-use openraft::error::{ChangeMembershipError, ClientWriteError, RaftError};
+use openraft::errors::{ChangeMembershipError, ClientWriteError, ForwardReason, RaftError};
 use openraft::{ChangeMembers, ServerState};
 
 use super::leadership;
@@ -254,6 +255,7 @@ impl Member {
         is_retained: bool,
     ) -> Result<(), AttemptError<MembersError>> {
         let in_progress = || AttemptError::NotNow("another change of the members is in progress".to_owned());
+        let no_majority = || AttemptError::NotNow("no majority replies to the leader".to_owned());
         let _changing = self
             .inner
             .changing_members
@@ -270,11 +272,23 @@ impl Member {
             Some(Ok(_)) => return Ok(()),
             Some(Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(error)))) => match error {
                 ChangeMembershipError::InProgress(_) => return Err(in_progress()),
+                ChangeMembershipError::UncommittedLeaderLog(_) => return Err(no_majority()),
                 error => MembersError::Refused(error.to_string()),
             },
+            // Without a joint configuration, openraft has refused the first entry of the change.
+            Some(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to))))
+                if to.reason == ForwardReason::LeaseExpired && self.status().joint.is_none() =>
+            {
+                return Err(no_majority());
+            }
             // The next leader may complete the change. It would then refuse a repeated removal, whereas the
             // repetition of any other change succeeds without effect.
-            Some(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_)))) | None => {
+            Some(Err(RaftError::APIError(
+                ClientWriteError::ForwardToLeader(_)
+                | ClientWriteError::LogEntryDiscarded(_)
+                | ClientWriteError::PreconditionFailed(_),
+            )))
+            | None => {
                 if is_removal {
                     MembersError::Unknown("the leader has changed; check cluster status".to_owned())
                 } else {
@@ -386,14 +400,6 @@ impl Member {
             .ok_or_else(|| MembersError::no_such_member(id))?;
         self.wait_caught_up(id).await?;
         let lease = Duration::from_millis(self.inner.options.timing.election_max_ms);
-        // A new leader grants no vote during its first lease. A refused candidate would only depose it.
-        let (term, elected_at) = *self.inner.last_election.borrow();
-        let led = if term == status.term {
-            elected_at.elapsed()
-        } else {
-            Duration::ZERO
-        };
-        tokio::time::sleep(lease.saturating_sub(led)).await;
         // Without heartbeats the others may grant a vote. The guard resumes the heartbeats on every path.
         let _silence = Silence::begin(&self.inner);
         // Up to three voters, the vote of this member is enough. Followers wait until their lease has ended.

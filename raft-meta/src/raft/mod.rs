@@ -9,6 +9,7 @@ mod applier;
 mod client;
 mod codec;
 mod forwarding;
+mod joint_consensus;
 mod known_members;
 mod leadership;
 mod log_compaction;

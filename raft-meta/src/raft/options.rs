@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use filegrid_common::rpc::Destination;
-use openraft::{Config, SnapshotPolicy};
+use openraft::{Config, SnapshotPolicy, StepDownPolicy};
 
 use crate::log::LogError;
 use crate::state_machine::MachineError;
@@ -12,9 +12,9 @@ use crate::state_machine::MachineError;
 /// Heartbeat interval and election timeouts, in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timing {
-    /// Interval between the heartbeats of a leader, and the timeout for a reply to one.
+    /// Interval between the heartbeats of a leader.
     pub heartbeat_ms: u64,
-    /// Shortest random time before an election.
+    /// Shortest random time before an election, and the timeout for the reply to a heartbeat or a vote request.
     ///
     /// A follower without contact to a leader waits `election_max_ms` and a random time between
     /// `election_min_ms` and `election_max_ms` before it stands for election.
@@ -36,17 +36,6 @@ pub struct Retention {
     pub keep_entries: u64,
     /// Maximum bytes of these entries.
     pub keep_bytes: u64,
-}
-
-impl Timing {
-    /// Timing of a member without a listener, which elects itself at its start and sends no heartbeats.
-    ///
-    /// The timer of openraft wakes the thread at the pace of heartbeats even while it is disabled.
-    pub(crate) const ALONE: Self = Self {
-        heartbeat_ms: 2000,
-        election_min_ms: 2100,
-        election_max_ms: 2200,
-    };
 }
 
 impl Default for Timing {
@@ -119,6 +108,12 @@ pub(super) fn config(options: &MemberOptions) -> Result<Arc<Config>, StartError>
         // `log_compaction` triggers snapshots and purges instead, because it counts bytes too.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
+        // Members with openraft 0.9 have no such message.
+        enable_pre_vote: Some(false),
+        // A leader that was replaced while it was down would depose its successor by an election at its start.
+        enable_leader_restore: Some(false),
+        // No transfer shortens the election that follows, so a removed leader gains nothing by staying.
+        removed_leader_step_down: StepDownPolicy::After(0),
         ..Config::default()
     };
     let sound = config.validate();

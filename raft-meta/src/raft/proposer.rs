@@ -1,12 +1,7 @@
 //! Collects queued commands into entries of the log and proposes them.
 //!
-//! openraft writes and syncs each entry separately, so one command per entry would cost one device flush per
-//! command. Commands that are queued while an entry is in flight join the next one. No timer delays a lone
-//! command.
-//!
-//! openraft returns the same redirect for a command that it never accepted and for one whose entry it has truncated,
-//! although a later leader can commit another copy of that entry. So a member forwards a command only if it did not
-//! lead when the command arrived.
+//! Raft's task waits for the sync of each write to the log, and each entry has a cost of its own on every member. So
+//! commands that are queued while an entry is in flight join the next one. No timer delays a lone command.
 
 use std::sync::Arc;
 
@@ -15,12 +10,13 @@ use filegrid_common::rpc::{CallError, Destination, Method, RpcError, Transport};
 use filegrid_common::tasks;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use openraft::error::{ClientWriteError, ForwardToLeader};
+use openraft::errors::{ClientWriteError, ForwardToLeader};
+use openraft::impls::ProgressResponder;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 
 use super::leadership;
 use super::retry::{AttemptError, retry};
-use super::type_config::{Answers, Commands, MemberAddress, Raft};
+use super::type_config::{Answers, Commands, Raft, Types};
 use crate::limits::{
     COMMAND_MAX_BYTES, COMMANDS_QUEUED_MAX_BYTES, COMMANDS_QUEUED_MAX_COUNT, ENTRIES_IN_FLIGHT_MAX_COUNT,
     ENTRY_COMMANDS_MAX_COUNT, ENTRY_TARGET_BYTES,
@@ -241,30 +237,38 @@ impl EntryProposer {
     ///
     /// # Errors
     ///
-    /// The leader, if it is known, because this member does not lead. Nothing was proposed then.
+    /// The leader, if it is known, because this member does not lead or no majority has replied to it lately.
+    /// Nothing was proposed then.
     async fn propose_locally(&self, commands: Commands) -> Result<Outcome, Option<Destination>> {
         let unknown = |why: &str| Ok(Err(ProposeError::Unknown(why.to_owned())));
         // An error means that the member has stopped, which the next call reports.
         let _ = self.paused.clone().wait_for(|paused| !paused).await;
         leadership::check(&self.raft)?;
-        let Ok(receiver) = self.raft.client_write_ff(commands).await else {
+        let (responder, receiver) = ProgressResponder::complete_only();
+        if self
+            .raft
+            .client_write_ff(commands, Some(responder))
+            .await
+            .is_err()
+        {
             return unknown("the member has failed");
-        };
+        }
         match leadership::wait_for_reply(&self.raft, receiver).await {
             Some(Ok(Ok(response))) => Ok(Ok(Batch {
                 index: response.log_id.index,
                 answers: response.data,
             })),
-            // openraft also redirects after it has truncated the entry here. Another member may still commit its copy.
-            Some(Ok(Err(ClientWriteError::ForwardToLeader(_)))) | None => unknown("the leader has changed"),
-            Some(Ok(Err(error @ ClientWriteError::ChangeMembershipError(_)))) => unknown(&error.to_string()),
+            Some(Ok(Err(ClientWriteError::ForwardToLeader(to)))) => Err(destination(to)),
+            // A later leader may still commit another member's copy of the entry.
+            Some(Ok(Err(ClientWriteError::LogEntryDiscarded(_)))) | None => unknown("the leader has changed"),
+            Some(Ok(Err(error))) => unknown(&error.to_string()),
             Some(Err(_)) => unknown("the member is stopping"),
         }
     }
 }
 
 /// Returns the leader from openraft's redirect, if it is known.
-pub(super) fn destination(to: ForwardToLeader<u64, MemberAddress>) -> Option<Destination> {
+pub(super) fn destination(to: ForwardToLeader<Types>) -> Option<Destination> {
     Some(Destination {
         member: to.leader_id?,
         address: to.leader_node?.address,

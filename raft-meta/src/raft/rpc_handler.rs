@@ -4,18 +4,20 @@ use bytes::Bytes;
 use filegrid_common::chunk::Chunk;
 use filegrid_common::rpc::{Method, RpcError};
 use openraft::raft::VoteRequest;
-use openraft::{Snapshot, SnapshotMeta, Vote};
 use parking_lot::Mutex;
+use tokio::sync::watch;
 
 use super::codec;
 use super::snapshot::SnapshotData;
-use super::type_config::{Mark, Raft};
+use super::type_config::{Mark, Raft, Snapshot, Types, Vote};
 use crate::blocking::blocking;
 use crate::state_machine::MachineInstall;
 
 /// Handler of Raft requests.
 pub(super) struct RaftHandler {
     raft: Raft,
+    /// True while this member transfers its leadership.
+    paused: watch::Receiver<bool>,
     receiving: Mutex<Receiving>,
 }
 
@@ -29,7 +31,7 @@ struct Receiving {
 struct IncomingSnapshot {
     number: u64,
     next_chunk: u32,
-    vote: Vote<u64>,
+    vote: Vote,
     mark: Mark,
     install: Box<dyn MachineInstall>,
 }
@@ -39,9 +41,10 @@ fn unreadable() -> RpcError {
 }
 
 impl RaftHandler {
-    pub(super) fn new(raft: Raft) -> Self {
+    pub(super) fn new(raft: Raft, paused: watch::Receiver<bool>) -> Self {
         Self {
             raft,
+            paused,
             receiving: Mutex::default(),
         }
     }
@@ -49,10 +52,11 @@ impl RaftHandler {
     pub(super) async fn call(&self, method: Method, body: Bytes) -> Result<Bytes, RpcError> {
         match method {
             Method::VOTE => {
-                let request = codec::read_vote_request(body).ok_or_else(unreadable)?;
+                let mut request = codec::read_vote_request(body).ok_or_else(unreadable)?;
                 if self.is_removed(&request).await? {
                     return Err(RpcError::Removed);
                 }
+                request.leadership_transfer_from = self.vote_to_give_up();
                 let answer = self.raft.vote(request).await.map_err(stopped)?;
                 Ok(codec::write_vote_answer(&answer))
             }
@@ -77,11 +81,21 @@ impl RaftHandler {
         }
     }
 
+    /// Returns the vote with which this member leads, while it transfers its leadership.
+    ///
+    /// A leader to which a majority replies grants only a request that names this vote, and the message has no field
+    /// for it.
+    fn vote_to_give_up(&self) -> Option<Vote> {
+        let receiver = self.raft.server_metrics();
+        let server = receiver.borrow();
+        (*self.paused.borrow() && server.vote.leader_id.node_id == server.id).then_some(server.vote)
+    }
+
     /// Returns true if the cluster has removed the candidate.
     ///
     /// A removed member does not receive the entry that removes it, so it has to learn it here. If its log is
     /// newer than the membership known here, it may have been added again, and the result is false.
-    async fn is_removed(&self, request: &VoteRequest<u64>) -> Result<bool, RpcError> {
+    async fn is_removed(&self, request: &VoteRequest<Types>) -> Result<bool, RpcError> {
         let (candidate, last) = (request.vote.leader_id.node_id, request.last_log_id);
         let removed = self.raft.with_raft_state(move |state| {
             let known = state.membership_state.committed();
@@ -90,7 +104,7 @@ impl RaftHandler {
         removed.await.map_err(stopped)
     }
 
-    async fn begin(&self, vote: Vote<u64>, mark: Mark) -> Result<Bytes, RpcError> {
+    async fn begin(&self, vote: Vote, mark: Mark) -> Result<Bytes, RpcError> {
         let mine = self
             .raft
             .with_raft_state(|state| *state.vote_ref())
@@ -101,10 +115,11 @@ impl RaftHandler {
                 "the snapshot comes from an earlier leader".to_owned(),
             ));
         }
-        let data = self.raft.begin_receiving_snapshot().await.map_err(stopped)?;
-        let SnapshotData::Incoming(install) = *data else {
-            return Err(RpcError::NotNow("cannot receive a snapshot".to_owned()));
-        };
+        // The task of the state machine first completes the installation of an earlier snapshot.
+        let install = self
+            .raft
+            .with_state_machine(|machine| Box::pin(machine.begin_receiving_snapshot()));
+        let install = install.await.map_err(stopped)?.map_err(stopped)?;
         let mut receiving = self.receiving.lock();
         receiving.last_number += 1;
         let number = receiving.last_number;
@@ -144,14 +159,9 @@ impl RaftHandler {
 
     async fn end(&self, number: u64, chunks: u32) -> Result<Bytes, RpcError> {
         let taking = self.take(number, chunks)?;
-        let name = taking.mark.applied.map_or_else(String::new, |id| id.to_string());
         let snapshot = Snapshot {
-            meta: SnapshotMeta {
-                last_log_id: taking.mark.applied,
-                last_membership: taking.mark.members,
-                snapshot_id: name,
-            },
-            snapshot: Box::new(SnapshotData::Incoming(taking.install)),
+            meta: taking.mark.into(),
+            snapshot: SnapshotData::Incoming(taking.install),
         };
         let answer = self
             .raft

@@ -5,7 +5,7 @@ use filegrid_common::rpc::Destination;
 use filegrid_common::rpc::{get_text, put_text};
 use openraft::{LogIdOptionExt, RaftMetrics, ServerState};
 
-use super::type_config::MemberAddress;
+use super::type_config::Types;
 
 /// A member, as another one sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -74,7 +74,7 @@ impl Status {
         self.members.iter().filter(|one| one.voter).map(|one| one.id)
     }
 
-    pub(super) fn of(metrics: &RaftMetrics<u64, MemberAddress>) -> Self {
+    pub(super) fn of(metrics: &RaftMetrics<Types>) -> Self {
         let membership = metrics.membership_config.membership();
         let voters: Vec<u64> = membership.voter_ids().collect();
         let entries = |id: &u64| {
@@ -96,6 +96,10 @@ impl Status {
             entries: metrics.last_log_index.map_or(0, |index| index + 1),
             applied: metrics.last_applied.next_index(),
             persisted: metrics.snapshot.next_index(),
+            #[expect(
+                deprecated,
+                reason = "`last_quorum_acked` does not advance while the leader is the only voter"
+            )]
             quorum_ms: metrics.millis_since_quorum_ack,
             members: membership
                 .nodes()

@@ -11,11 +11,18 @@
 //! - **mark**: ID of the last applied entry (25), ID of the entry with the members (25), members.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use filegrid_common::rpc::{get_text, put_text};
-use openraft::{CommittedLeaderId, Entry, EntryPayload, LogId, Membership, StoredMembership, Vote};
+use openraft::EntryPayload;
+use openraft::type_config::alias::{
+    EntryOf, LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf, VoteOf,
+};
+use openraft::vote::leader_id_adv::LeaderId;
 
+use super::applier::OpenraftAdapter;
+use super::joint_consensus::Members;
 use super::snapshot::SnapshotData;
 use crate::log::record::{self, EntryId, EntryKind, get_id, put_id};
 
@@ -25,15 +32,18 @@ openraft::declare_raft_types!(
         R = Answers,
         NodeId = u64,
         Node = MemberAddress,
-        Entry = Entry<Types>,
-        SnapshotData = SnapshotData,
+        LeaderId = LeaderId<u64, u64>,
+        Membership = Members,
         AsyncRuntime = super::runtime::Runtime,
 );
 
-pub(crate) type Raft = openraft::Raft<Types>;
-pub(crate) type Id = LogId<u64>;
-pub(crate) type Members = Membership<u64, MemberAddress>;
-pub(crate) type StoredMembers = StoredMembership<u64, MemberAddress>;
+pub(crate) type Raft = openraft::Raft<Types, OpenraftAdapter>;
+pub(crate) type Id = LogIdOf<Types>;
+pub(crate) type Vote = VoteOf<Types>;
+pub(crate) type Entry = EntryOf<Types>;
+pub(crate) type StoredMembers = StoredMembershipOf<Types>;
+pub(crate) type Snapshot = SnapshotOf<Types, SnapshotData>;
+pub(crate) type SnapshotMeta = SnapshotMetaOf<Types>;
 
 /// Address of a member.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -42,12 +52,26 @@ pub(crate) struct MemberAddress {
     pub(crate) address: String,
 }
 
-/// Converts members with their hosts and ports to the type of openraft.
-pub(crate) fn addresses_of(members: &BTreeMap<u64, String>) -> BTreeMap<u64, MemberAddress> {
+/// Converts voters with their hosts and ports to the type of openraft.
+fn voters_of(members: &BTreeMap<u64, String>) -> Members {
     let members = members.clone().into_iter();
-    members
-        .map(|(id, address)| (id, MemberAddress { address }))
-        .collect()
+    let nodes = members.map(|(id, address)| (id, MemberAddress { address }));
+    BTreeMap::from_iter(nodes).into()
+}
+
+/// Returns the first entry in the log of a new cluster.
+///
+/// Each first member writes it, so its ID must be the same everywhere. `Raft::initialize` would put the member's own
+/// number into the ID, and the logs would conflict at an entry that members with openraft 0.9 expect to match.
+pub(crate) fn first_entry(members: &BTreeMap<u64, String>) -> Entry {
+    Entry {
+        log_id: log_id(EntryId {
+            term: 0,
+            leader: 0,
+            index: 0,
+        }),
+        payload: EntryPayload::Membership(voters_of(members)),
+    }
 }
 
 /// Commands that are proposed together, as one entry of the log.
@@ -97,6 +121,12 @@ impl Commands {
     }
 }
 
+impl fmt::Display for Commands {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} commands", self.count())
+    }
+}
+
 impl Answers {
     pub(crate) fn write(&self, to: &mut impl BufMut) {
         put_list(to, &self.0);
@@ -119,10 +149,14 @@ pub(crate) fn entry_id(id: &Id) -> EntryId {
 }
 
 pub(crate) fn log_id(id: EntryId) -> Id {
-    LogId::new(CommittedLeaderId::new(id.term, id.leader), id.index)
+    let leader = LeaderId {
+        term: id.term,
+        node_id: id.leader,
+    };
+    Id::new(leader, id.index)
 }
 
-pub(crate) fn vote_to_record(vote: &Vote<u64>) -> record::Vote {
+pub(crate) fn vote_to_record(vote: &Vote) -> record::Vote {
     record::Vote {
         term: vote.leader_id.term,
         member: vote.leader_id.node_id,
@@ -130,7 +164,7 @@ pub(crate) fn vote_to_record(vote: &Vote<u64>) -> record::Vote {
     }
 }
 
-pub(crate) fn vote_of_record(vote: record::Vote) -> Vote<u64> {
+pub(crate) fn vote_of_record(vote: record::Vote) -> Vote {
     if vote.granted {
         Vote::new_committed(vote.term, vote.member)
     } else {
@@ -138,7 +172,7 @@ pub(crate) fn vote_of_record(vote: record::Vote) -> Vote<u64> {
     }
 }
 
-pub(crate) fn entry_to_record(entry: Entry<Types>) -> record::Entry {
+pub(crate) fn entry_to_record(entry: Entry) -> record::Entry {
     let (holds, payload) = match entry.payload {
         EntryPayload::Blank => (EntryKind::Blank, Bytes::new()),
         EntryPayload::Normal(commands) => (EntryKind::Commands, commands.0),
@@ -156,7 +190,7 @@ pub(crate) fn entry_to_record(entry: Entry<Types>) -> record::Entry {
 }
 
 /// Returns `None` if the members cannot be decoded.
-pub(crate) fn entry_of_record(entry: record::Entry) -> Option<Entry<Types>> {
+pub(crate) fn entry_of_record(entry: record::Entry) -> Option<Entry> {
     let payload = match entry.kind {
         EntryKind::Blank => EntryPayload::Blank,
         EntryKind::Commands => EntryPayload::Normal(Commands(entry.payload)),
@@ -198,7 +232,7 @@ pub(crate) fn get_members(from: &mut impl Buf) -> Option<Members> {
         let address = get_text(from)?;
         nodes.insert(id, MemberAddress { address });
     }
-    Some(Membership::new(configurations, nodes))
+    Members::new(configurations, nodes)
 }
 
 /// Encodes commands, or their replies.
@@ -242,8 +276,17 @@ impl Mark {
         let bytes = &mut bytes;
         let applied = get_id(bytes)?.map(log_id);
         let set_by = get_id(bytes)?.map(log_id);
-        let members = StoredMembership::new(set_by, get_members(bytes)?);
+        let members = StoredMembers::new(set_by, get_members(bytes)?);
         Some(Self { applied, members })
+    }
+}
+
+impl From<Mark> for SnapshotMeta {
+    fn from(mark: Mark) -> Self {
+        Self {
+            last_log_id: mark.applied,
+            last_membership: mark.members,
+        }
     }
 }
 
@@ -258,11 +301,9 @@ pub fn first_mark(applied: u64, origin: u32, members: &BTreeMap<u64, String>) ->
         leader: u64::from(origin),
         index: applied.saturating_sub(1),
     });
-    let voters = members.keys().copied().collect();
-    let members = Membership::new(vec![voters], addresses_of(members));
     Mark {
         applied: Some(first),
-        members: StoredMembership::new(Some(first), members),
+        members: StoredMembers::new(Some(first), voters_of(members)),
     }
     .write()
 }
@@ -302,7 +343,7 @@ mod tests {
             let applied = Some(log_id(EntryId { term, leader, index }));
             let node = |id: &u64| (*id, MemberAddress { address: address.clone() });
             let nodes: BTreeMap<_, _> = voters.iter().map(node).collect();
-            let members = StoredMembership::new(applied, Membership::new(vec![voters], nodes));
+            let members = StoredMembers::new(applied, Members::new(vec![voters], nodes).unwrap());
             let mark = Mark { applied, members };
             prop_assert_eq!(Mark::read(&mark.write()), Some(mark));
         }

@@ -29,15 +29,13 @@ const CHECKED: &str = "programs.checked";
 
 /// Returns the node's program, which Cargo has built for this test program.
 pub(crate) fn node_program() -> PathBuf {
-    // Cargo names it at run time too. Without Cargo, as in a debugger, it is found from `deps/` on.
-    let beside_deps = || {
-        std::env::current_exe()
-            .unwrap()
-            .with_file_name("../filegrid")
-            .canonicalize()
-            .unwrap()
+    // Cargo names it at run time too. Without Cargo, as in a debugger, it is found above the test program.
+    let above_test = || {
+        let test = std::env::current_exe().unwrap();
+        let mut places = test.ancestors().map(|directory| directory.join("filegrid"));
+        places.find(|place| place.is_file()).unwrap()
     };
-    std::env::var_os("CARGO_BIN_EXE_filegrid").map_or_else(beside_deps, PathBuf::from)
+    std::env::var_os("CARGO_BIN_EXE_filegrid").map_or_else(above_test, PathBuf::from)
 }
 
 /// Returns the directory of all programs. Builds those that are missing or older than their code.

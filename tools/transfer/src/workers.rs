@@ -52,7 +52,7 @@ impl SpareThreads {
     ) -> Result<(), TransferError> {
         let wanted = parts.len().saturating_sub(1);
         let take = |free: usize| Some(free.saturating_sub(wanted));
-        let taken = self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take);
+        let taken = self.0.try_update(Ordering::Relaxed, Ordering::Relaxed, take);
         let (taken, mut parts) = (taken.unwrap_or(0).min(wanted), parts.into_iter());
         let result = run_jobs(
             1 + taken,

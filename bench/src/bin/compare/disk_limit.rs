@@ -121,8 +121,8 @@ fn create_preallocated(path: &Path) -> io::Result<File> {
 fn random_buffer(seed: usize) -> AlignedBuf {
     let mut buffer = AlignedBuf::with_capacity(BUFFER_BYTES);
     buffer.resize_to_fill(BUFFER_BYTES);
-    for (number, word) in (0..).zip(buffer.chunks_exact_mut(size_of::<u64>())) {
-        word.copy_from_slice(&prng::hash(seed as u64, number).to_le_bytes());
+    for (number, word) in (0..).zip(buffer.as_chunks_mut().0) {
+        *word = prng::hash(seed as u64, number).to_le_bytes();
     }
     buffer
 }

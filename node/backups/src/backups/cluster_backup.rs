@@ -154,7 +154,7 @@ impl Backup<'_> {
             .map_or(0, |written| written.size);
         tracing::info!(target = %target.id, bytes, "wrote an encrypted cluster backup to a storage target");
         self.job.status().member_registry =
-            Some(registry.position()).filter(|_| !has_rounds || bytes <= SMALL_MAX_BYTES);
+            (!has_rounds || bytes <= SMALL_MAX_BYTES).then_some(registry.position());
         self.note_saved(Part::Member, begun);
         *written = Some(Written {
             entries,

@@ -155,7 +155,6 @@ impl Backups {
     }
 
     /// Runs the jobs until the stop. They must share their thread with those of the [`Lifecycle`].
-    #[must_use]
     pub fn run(&self, stop: StopSignal) -> LocalBoxFuture<'_, ()> {
         Box::pin(async move {
             tokio::join!(
@@ -373,7 +372,7 @@ impl Backup<'_> {
             ..
         }) = destination
         else {
-            return pending().await;
+            pending().await
         };
         let (association, is_node) = (self.job.key.association, self.job.key.association.is_nil());
         // A round claims to know all files up to its time. A second restore would not search for the missing ones.

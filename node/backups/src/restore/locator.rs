@@ -144,7 +144,7 @@ impl<'a, 'o> Locator<'a, 'o> {
             if is_certain && self.listings.has(&own, row.size) {
                 return Ok(Location::Found(own));
             }
-            expected = Some(own).filter(|_| is_certain && !(is_protected && is_checked));
+            expected = (is_certain && !(is_protected && is_checked)).then_some(own);
         }
         // The operator's copy is safer than the object of an ordinary mirror, which its tenant may remove.
         let is_served = |path| {

@@ -395,7 +395,7 @@ pub fn directory_path(
         .fold(String::new(), |path, name| path + "/" + name);
     let row = lookup(view, association, &TreePath::from_walk(&path))?;
     let is_there = matches!(row, Some(Row::Dir(row)) if row.id.0 == directory);
-    Ok(Some(path).filter(|_| is_there))
+    Ok(is_there.then_some(path))
 }
 
 /// Returns true if a file in a moved directory gets no event from that move.

@@ -10,7 +10,7 @@ use pgp::crypto::aead::{AeadAlgorithm, ChunkSize};
 use pgp::crypto::sym::SymmetricKeyAlgorithm::{self, AES128, AES192, AES256, CAST5};
 use pgp::packet::{PacketTrait as _, PublicKeyEncryptedSessionKey};
 use pgp::types::CompressionAlgorithm;
-use rand::rngs::OsRng;
+use rand::rng;
 
 use crate::aes_cfb::{CfbReader, cipher_of};
 use crate::{Decryption, EncryptError, Encryption, KeyAlgorithm, KeyError, MessageError, PgpKey, Purpose};
@@ -95,13 +95,13 @@ fn compressed(packets: &[u8]) -> Vec<u8> {
 
 /// Encrypts any bytes properly, as each owner of the public key can.
 fn seal(key: &PgpKey, cipher: SymmetricKeyAlgorithm, packets: &[u8]) -> Vec<u8> {
-    let (session_key, subkey) = (cipher.new_session_key(OsRng), &key.public.public_subkeys[0]);
+    let (session_key, subkey) = (cipher.new_session_key(&mut rng()), &key.public.public_subkeys[0]);
     let recipient =
-        PublicKeyEncryptedSessionKey::from_session_key_v3(OsRng, &session_key, cipher, subkey, false);
+        PublicKeyEncryptedSessionKey::from_session_key_v3(&mut rng(), &session_key, cipher, subkey, false);
     let mut message = Vec::new();
     recipient.unwrap().to_writer_with_header(&mut message).unwrap();
     let ciphertext = cipher
-        .encrypt_protected(OsRng, session_key.as_ref(), packets)
+        .encrypt_protected(&mut rng(), session_key.as_ref(), packets)
         .unwrap();
     [message, packet(18, &[&[1], &ciphertext[..]].concat())].concat()
 }
@@ -135,9 +135,9 @@ fn the_fast_reader_agrees_with_the_library_at_all_boundaries() {
         .chain((65_536 - 60)..(65_536 + 10))
         .chain([131_072 - 40, 131_072]);
     for (length, cipher) in lengths.zip([AES128, AES192, AES256].into_iter().cycle()) {
-        let key: RawSessionKey = cipher.new_session_key(OsRng);
+        let key: RawSessionKey = cipher.new_session_key(&mut rng());
         let ciphertext = cipher
-            .encrypt_protected(OsRng, key.as_ref(), &sample(length))
+            .encrypt_protected(&mut rng(), key.as_ref(), &sample(length))
             .unwrap();
         let key = PlainSessionKey::V3_4 { sym_alg: cipher, key };
         let read = |ciphertext: &[u8]| {
@@ -170,17 +170,17 @@ fn a_message_needs_the_wanted_signature() {
 fn no_changed_or_shortened_message_yields_content() {
     let keys = [new_key()];
     let mut aead = MessageBuilder::from_bytes("", sample(200)).seipd_v2(
-        OsRng,
+        &mut rng(),
         AES128,
         AeadAlgorithm::Ocb,
         ChunkSize::C64B,
     );
-    aead.encrypt_to_key(OsRng, &keys[0].public.public_subkeys[0])
+    aead.encrypt_to_key(&mut rng(), &keys[0].public.public_subkeys[0])
         .unwrap();
     for message in [
         seal(&keys[0], AES256, &compressed(&literal(&sample(200)))),
         seal(&keys[0], CAST5, &literal(&sample(200))),
-        aead.to_vec(OsRng).unwrap(),
+        aead.to_vec(&mut rng()).unwrap(),
     ] {
         assert_eq!(decrypt(&rules(&keys, None), &message).unwrap(), sample(200));
         // The first bytes name the recipient. Some bits of them have no meaning.
@@ -223,7 +223,7 @@ fn a_sender_cannot_forge_a_signature_or_crash_the_parser() {
     let mut builder = MessageBuilder::from_bytes("", &b"pay 10"[..]);
     let signer = &keys[0].secret.as_ref().unwrap().primary_key;
     builder.sign(signer, "".into(), pgp::crypto::hash::HashAlgorithm::Sha256);
-    let signed = builder.to_vec(OsRng).unwrap();
+    let signed = builder.to_vec(&mut rng()).unwrap();
     let open = |packets: &[u8]| decrypt(&rules(&keys, Some(&keys)), &seal(&keys[0], AES128, packets));
     assert_eq!(open(&signed).unwrap(), b"pay 10");
     for packets in [compressed(&signed), signed.clone()] {
@@ -264,7 +264,10 @@ fn packets_without_content_are_limited() {
         let signer = &keys[0].secret.as_ref().unwrap().primary_key;
         builder.sign(signer, "".into(), pgp::crypto::hash::HashAlgorithm::Sha256);
     }
-    assert_eq!(open(&builder.to_vec(OsRng).unwrap()), Err(MessageError::Failed));
+    assert_eq!(
+        open(&builder.to_vec(&mut rng()).unwrap()),
+        Err(MessageError::Failed)
+    );
 }
 
 #[test]
@@ -350,12 +353,12 @@ fn a_text_must_have_one_intact_key() {
 fn the_largest_chunks_of_aead_are_read() {
     let (keys, content) = ([new_key()], vec![7; 13 << 20]);
     let builder = MessageBuilder::from_bytes("", content.clone());
-    let mut builder = builder.seipd_v2(OsRng, AES128, AeadAlgorithm::Ocb, ChunkSize::C4MiB);
+    let mut builder = builder.seipd_v2(&mut rng(), AES128, AeadAlgorithm::Ocb, ChunkSize::C4MiB);
     builder
-        .encrypt_to_key(OsRng, &keys[0].public.public_subkeys[0])
+        .encrypt_to_key(&mut rng(), &keys[0].public.public_subkeys[0])
         .unwrap();
     let armor = builder
-        .to_armored_string(OsRng, None.into())
+        .to_armored_string(&mut rng(), None.into())
         .unwrap()
         .replace('\n', "\r\n");
     assert!(decrypt(&rules(&keys, None), armor.as_bytes()) == Ok(content));

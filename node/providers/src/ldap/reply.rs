@@ -58,7 +58,7 @@ fn is_expected(operation: &StructureTag) -> bool {
 mod tests {
     use ldap3_proto::proto::{LdapOp, LdapResultCode};
     use rand::rngs::SmallRng;
-    use rand::{Rng as _, SeedableRng as _};
+    use rand::{RngExt as _, SeedableRng as _};
 
     use super::*;
 
@@ -139,15 +139,15 @@ mod tests {
         for seed in 0..seeds {
             let mut random = SmallRng::seed_from_u64(seed);
             for _ in 0..1000 {
-                let mut reply = replies[random.gen_range(0..replies.len())].clone();
-                for _ in 0..random.gen_range(1..4) {
-                    let at = random.gen_range(0..reply.len());
-                    match random.gen_range(0..5) {
-                        0 => reply.insert(at, random.r#gen()),
+                let mut reply = replies[random.random_range(0..replies.len())].clone();
+                for _ in 0..random.random_range(1..4) {
+                    let at = random.random_range(0..reply.len());
+                    match random.random_range(0..5) {
+                        0 => reply.insert(at, random.random()),
                         1 => drop(reply.remove(at)),
-                        2 => reply[at] ^= 1 << random.gen_range(0..8),
-                        3 => reply[at] = [0, 1, 0x30, 0x7f, 0x80, 0x84, 0xff][random.gen_range(0..7)],
-                        _ => reply[at] = random.r#gen(),
+                        2 => reply[at] ^= 1 << random.random_range(0..8),
+                        3 => reply[at] = [0, 1, 0x30, 0x7f, 0x80, 0x84, 0xff][random.random_range(0..7)],
+                        _ => reply[at] = random.random(),
                     }
                 }
                 let Ok(Some(message)) = take_message(&mut reply.clone()) else {

@@ -284,7 +284,7 @@ mod tests {
             encode(
                 &Header::new(Algorithm::HS256),
                 &claims,
-                &EncodingKey::from_secret(b"secret"),
+                &EncodingKey::from_secret(b"secret").unwrap(),
             )
             .unwrap(),
             format!(

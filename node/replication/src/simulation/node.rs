@@ -205,7 +205,7 @@ async fn open(host: u64, term: &Term) -> Result<(Service, Rc<Committer>, Shared)
     } else {
         let start = term.open(vec![committer.progress().applied()]).await?;
         // Without a lineage no backup counts as newer.
-        Some(start).filter(|_| !makes(Mistake::IgnoreLoss) && !makes(Mistake::ForgetPositions))
+        (!makes(Mistake::IgnoreLoss) && !makes(Mistake::ForgetPositions)).then_some(start)
     };
     shared.starts.open(&term.disk(local), start).await?;
     committer.start(&spawn);
@@ -263,7 +263,7 @@ async fn maintain(store: &Store, committer: &Rc<Committer>, shared: &Shared, ter
         }
     };
     let collect = async {
-        for run in 1.. {
+        for run in 1..u64::MAX {
             sleep(Duration::from_secs(1)).await;
             let _ = collect_garbage(committer, run).await;
         }

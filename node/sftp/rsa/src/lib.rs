@@ -16,6 +16,7 @@ pub mod pkcs1v15 {
     pub use published::pkcs1v15::*;
     use published::sha2::digest::Digest;
     use published::sha2::digest::const_oid::AssociatedOid;
+    use published::signature::hazmat::PrehashVerifier;
     use published::signature::{self, SignatureEncoding as _, Verifier};
     use published::traits::PublicKeyParts as _;
 
@@ -27,6 +28,19 @@ pub mod pkcs1v15 {
         #[must_use]
         pub fn new(key: published::PublicKey) -> Self {
             Self(published::pkcs1v15::VerifyingKey::new(key))
+        }
+    }
+
+    impl<D: Digest> AsRef<published::PublicKey> for VerifyingKey<D> {
+        fn as_ref(&self) -> &published::PublicKey {
+            self.0.as_ref()
+        }
+    }
+
+    // For `pgp`, which the patch reaches too. It pads its signatures itself.
+    impl<D: Digest> PrehashVerifier<Signature> for VerifyingKey<D> {
+        fn verify_prehash(&self, hash: &[u8], signature: &Signature) -> signature::Result<()> {
+            self.0.verify_prehash(hash, signature)
         }
     }
 

@@ -25,7 +25,7 @@ const STEP_MIN_ROWS: usize = 8;
 const ROW_EXTRA_BYTES: usize = 200;
 
 /// A key. Most lie in the nodes of the B-tree, so that comparing them follows no pointer.
-type Key = SmallVec<[u8; 48]>;
+type Key = SmallVec<u8, 48>;
 /// Rows that a table lies on. They never change.
 pub(super) type Base = Arc<dyn View + Send + Sync>;
 
@@ -111,7 +111,7 @@ impl RowTable {
                 let value = value.as_deref().map(Slice::new);
                 let new = Version { write, value };
                 bytes += new.bytes(&key);
-                let old = match state_now.newest.entry(Key::from_slice(&key)) {
+                let old = match state_now.newest.entry(Key::from(key.as_slice())) {
                     Entry::Occupied(mut known) => known.insert(new),
                     Entry::Vacant(unknown) => {
                         unknown.insert(new);
@@ -120,7 +120,7 @@ impl RowTable {
                 };
                 if keeps_replaced && old.write < write {
                     state_now.replaced_bytes += old.bytes(&key);
-                    let versions = state_now.replaced.entry(Key::from_slice(&key));
+                    let versions = state_now.replaced.entry(Key::from(key.as_slice()));
                     versions.or_default().push(old);
                 } else {
                     bytes -= old.bytes(&key);
@@ -146,9 +146,9 @@ impl RowTable {
     /// Returns the keys from `from` up to the greater key `to` that the table sets, in their order.
     pub(super) fn keys_with_values(&self, from: &[u8], to: &[u8]) -> Vec<Key> {
         let state = self.state.read();
-        let rows = state.newest.range(Key::from_slice(from)..Key::from_slice(to));
+        let rows = state.newest.range(Key::from(from)..Key::from(to));
         let set = rows.filter(|(_, version)| version.value.is_some());
-        set.map(|(key, _)| Key::from_slice(key)).collect()
+        set.map(|(key, _)| key.clone()).collect()
     }
 
     /// Passes each changed row to `with` once, in the order of the keys. Writes wait meanwhile.
@@ -212,7 +212,7 @@ impl TableSnapshot {
     /// Each step scans the base only as far as its changed rows go. Once the table is written, the LSM tree has these
     /// too, hidden from an older snapshot, and would pass all of them in search of its first row.
     fn merge(&self, from: &[u8], to: &[u8], is_back: bool, visit: &mut Visit<'_>) -> Result<(), ViewError> {
-        let (mut rest, mut count) = (Key::from_slice(from)..Key::from_slice(to), STEP_MIN_ROWS);
+        let (mut rest, mut count) = (Key::from(from)..Key::from(to), STEP_MIN_ROWS);
         while rest.start < rest.end {
             let (changed, border) = self.copy_changed(&rest, is_back, count);
             let step = if is_back {
@@ -240,7 +240,7 @@ impl TableSnapshot {
         let (mut changed, mut last) = (Vec::new(), None);
         for (key, newest) in std::iter::from_fn(&mut next).take(count) {
             let version = state.version_at(key, newest, self.writes);
-            changed.extend(version.map(|version| (Key::from_slice(key), version.value.clone())));
+            changed.extend(version.map(|version| (key.clone(), version.value.clone())));
             last = Some(key);
         }
         let border = next().and_then(|(following, _)| if is_back { last } else { Some(following) });

@@ -69,7 +69,7 @@ impl Failure {
     /// Counts a read or a write; fails if none is left.
     fn count(&self) -> Result<(), String> {
         let step = |left: u64| (left != NEVER).then(|| left.saturating_sub(1));
-        let _ = self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, step);
+        let _ = self.0.try_update(Ordering::Relaxed, Ordering::Relaxed, step);
         if self.has_come() {
             Err("the rows are damaged".to_owned())
         } else {

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use filegrid_tree::View;
 use futures::executor::block_on;
 use rand::rngs::SmallRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use super::{FjallStore, KvBatch, KvStore};
 
@@ -24,20 +24,20 @@ fn open(path: &Path) -> FjallStore {
 
 /// Returns one of some hundred keys, short or long.
 fn any_key(random: &mut SmallRng) -> Vec<u8> {
-    let mut key = vec![b'z', random.gen_range(0..20), random.gen_range(0..20)];
-    key.resize([2, 3, 70][random.gen_range(0..3)], 0);
+    let mut key = vec![b'z', random.random_range(0..20), random.random_range(0..20)];
+    key.resize([2, 3, 70][random.random_range(0..3)], 0);
     key
 }
 
 fn any_batch(random: &mut SmallRng, model: &mut Model) -> KvBatch {
     let mut batch = KvBatch::default();
-    for _ in 0..[1, 5, 40, 600][random.gen_range(0..4)] {
+    for _ in 0..[1, 5, 40, 600][random.random_range(0..4)] {
         let key = any_key(random);
-        if random.gen_bool(0.4) {
+        if random.random_bool(0.4) {
             model.remove(&key);
             batch.delete(key);
         } else {
-            let value = vec![random.gen_range(0..=255); random.gen_range(0..40)];
+            let value = vec![random.random_range(0..=255); random.random_range(0..40)];
             model.insert(key.clone(), value.clone());
             batch.put(key, value);
         }
@@ -71,7 +71,7 @@ fn check(view: &dyn View, model: &Model, random: &mut SmallRng) {
         let exists = view.get(&from, &mut |value| found = Some(value.to_vec()));
         assert_eq!(exists.unwrap(), found.is_some());
         assert_eq!(found.as_ref(), model.get(&from));
-        let (is_back, max) = (random.gen_bool(0.5), [1, 9, 1000][random.gen_range(0..3)]);
+        let (is_back, max) = (random.random_bool(0.5), [1, 9, 1000][random.random_range(0..3)]);
         let mut rows: Vec<_> = model.clone().into_iter().collect();
         rows.retain(|(key, _)| (&from..&to).contains(&key));
         if is_back {
@@ -93,7 +93,7 @@ fn snapshots_keep_their_rows_across_writes_flushes_and_restarts() {
             assert_eq!(all(rows.snapshot().as_ref()), model, "seed {seed}");
             for _ in 0..80 {
                 rows.write(any_batch(random, &mut model)).unwrap();
-                match random.gen_range(0..8) {
+                match random.random_range(0..8) {
                     0 => block_on(rows.persist()).unwrap(),
                     1 => snapshots.clear(),
                     2 | 3 => snapshots.push((rows.snapshot(), model.clone())),
@@ -123,7 +123,7 @@ fn ranges_that_were_empty_hide_no_row_from_older_or_newer_snapshots() {
                     .for_each(|key| batch.delete(key));
             }
             rows.write(batch).unwrap();
-            if random.gen_bool(0.8) {
+            if random.random_bool(0.8) {
                 block_on(rows.persist()).unwrap();
             }
             snapshots.push((rows.snapshot(), model.clone()));

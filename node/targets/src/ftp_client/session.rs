@@ -130,7 +130,7 @@ async fn await_reply<T>(
         Ok(Ok(value)) => Ok(Ok(value)),
         Ok(Err(FtpError::UnexpectedResponse(response))) => Ok(Err(FtpReply::new(&response))),
         Ok(Err(error)) => Err(failure.lock().take().unwrap_or_else(|| match error {
-            FtpError::ConnectionError(error) => OutboundError::from(error).into(),
+            FtpError::Io(error) => OutboundError::from(error).into(),
             _ => TargetError::temporary(
                 "the reply is not that of an FTP server: check the fields port and tls",
             ),
@@ -162,7 +162,7 @@ fn with_data_host(
                     "cannot open a data connection to port {}: {cause}; check the firewall of the server",
                     address.port()
                 )));
-                FtpError::ConnectionError(std::io::Error::other(cause))
+                FtpError::Io(std::io::Error::other(cause))
             })
         })
     })

@@ -216,7 +216,7 @@ impl AsyncTlsConnector for SessionTls {
 
     async fn connect(&self, host: &str, stream: TcpStream) -> FtpResult<AsyncRustlsStream> {
         let name = ServerName::try_from(host.to_owned());
-        let name = name.map_err(|error| FtpError::SecureError(error.to_string()))?;
+        let name = name.map_err(|error| FtpError::Tls(error.into()))?;
         let connected = TlsConnector::from(Arc::clone(&self.config)).connect(name, stream);
         connected.await.map(Into::into).map_err(|error| {
             let mut cause = TargetError::from(OutboundError::of(&error));
@@ -224,7 +224,7 @@ impl AsyncTlsConnector for SessionTls {
                 cause.text += "; check the fields port and tls";
             }
             self.failure.lock().get_or_insert(cause);
-            FtpError::ConnectionError(error)
+            FtpError::Io(error)
         })
     }
 }

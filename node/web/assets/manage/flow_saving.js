@@ -100,7 +100,7 @@ async function saveServer({ kind, ...server }, memo) {
       throw new FieldError("server.host", say("isUntrusted"));
     }
     memo.target = await call("PATCH", route, { hostKey });
-    ({ error, hostKey } = await call("POST", `${route}/test`, { write: false }));
+    ({ error } = await call("POST", `${route}/test`, { write: false }));
   }
   if (error) throw new FieldError("server.host", visibleName(say("testFailed", { reason: error })));
   return memo.target.id;

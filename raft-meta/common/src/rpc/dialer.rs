@@ -1,7 +1,7 @@
 //! Keeps a connection to each member.
 //!
-//! A separate task opens each connection, because openraft cancels a request after one heartbeat, which can be shorter
-//! than a TLS handshake.
+//! A separate task opens each connection, because the timeout of a Raft heartbeat or vote request can be shorter than a
+//! TLS handshake.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;

@@ -9,7 +9,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use filegrid_common::rpc::Transport;
 use filegrid_journal::sim::Faults;
-use openraft::SnapshotMeta;
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
 use tokio::time::{sleep, timeout};
 
@@ -21,7 +20,8 @@ use crate::log::record::{Entry, EntryId, EntryKind, Vote};
 use crate::log::{Log, LogOptions};
 use crate::raft::applier::{Applier, OpenraftAdapter};
 use crate::raft::log_store::LogStore;
-use crate::raft::type_config::log_id;
+use crate::raft::snapshot::SnapshotData;
+use crate::raft::type_config::{SnapshotMeta, log_id};
 use crate::raft::{Member, MemberOptions};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -78,7 +78,7 @@ async fn install(state: &mut OpenraftAdapter, last: EntryId) {
         last_log_id: Some(log_id(last)),
         ..SnapshotMeta::default()
     };
-    let rows = state.begin_receiving_snapshot().await.unwrap();
+    let rows = SnapshotData::Incoming(state.begin_receiving_snapshot().await.unwrap());
     state.install_snapshot(&meta, rows).await.unwrap();
 }
 

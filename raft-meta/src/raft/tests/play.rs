@@ -3,7 +3,7 @@
 //! A seed must repeat its run. So members use `biased` in `select!`, and [`crate::blocking`] instead of threads.
 //!
 //! Only a build with `tokio_unstable` could seed tokio's own random numbers. They choose the order in which a
-//! `watch` wakes its receivers, and a branch of openraft's `select!`. Suspect them if a run does not repeat.
+//! `watch` wakes its receivers. Suspect that order if a run does not repeat.
 
 use std::cell::RefCell;
 use std::time::Duration;

@@ -84,3 +84,14 @@ fn a_member_that_has_campaigned_alone_receives_a_snapshot() {
         cluster.stop().await;
     });
 }
+
+#[test]
+fn a_follower_that_lags_does_not_keep_the_leader_from_purging() {
+    play(0, async {
+        let (cluster, leader, followers) = start(3).await;
+        // One entry takes longer than the test waits for the purge.
+        cluster.net.get().bandwidths.insert(followers[0], 100);
+        cluster.fill_and_purge([leader, followers[1]]).await;
+        cluster.stop().await;
+    });
+}

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use filegrid_journal::sim::Faults;
 use openraft::StorageError;
-use openraft::testing::{StoreBuilder, Suite};
+use openraft::testing::log::{StoreBuilder, Suite};
 
 use super::machine::MemoryMachine;
 use crate::log::disk::sim::SimDisk;
@@ -17,7 +17,7 @@ use crate::raft::type_config::Types;
 struct Builder;
 
 impl StoreBuilder<Types, LogStore, OpenraftAdapter> for Builder {
-    async fn build(&self) -> Result<((), LogStore, OpenraftAdapter), StorageError<u64>> {
+    async fn build(&self) -> Result<((), LogStore, OpenraftAdapter), StorageError<Types>> {
         let options = LogOptions {
             member: 0,
             segment_bytes: 64 << 10,
@@ -35,8 +35,8 @@ impl StoreBuilder<Types, LogStore, OpenraftAdapter> for Builder {
     }
 }
 
-#[test]
+#[tokio::test]
 #[ignore = "slow"]
-fn the_store_is_what_openraft_expects() {
-    Suite::test_all(Builder).unwrap();
+async fn the_store_is_what_openraft_expects() {
+    Suite::test_all(Builder).await.unwrap();
 }

@@ -136,8 +136,9 @@ fn find_separator(text: &str) -> Result<u8, LineFault> {
         Some((header.len(), separator))
     };
     // With only one column, the last of equals wins.
-    let best = [b'\t', b';', b',']
-        .into_iter()
+    let best = b"\t;,"
+        .iter()
+        .copied()
         .filter_map(width)
         .max_by_key(|(width, _)| *width);
     best.map(|(_, separator)| separator).ok_or_else(|| {

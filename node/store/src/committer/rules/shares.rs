@@ -79,11 +79,8 @@ impl ShareUsage {
 
     /// Decodes a value. Missing numbers are 0.
     fn decode(value: &[u8]) -> Self {
-        let mut numbers = value.chunks_exact(8);
-        let mut next = || {
-            let number = numbers.next().and_then(|bytes| bytes.try_into().ok());
-            number.map_or(0, u64::from_le_bytes)
-        };
+        let mut numbers = value.as_chunks().0.iter().copied();
+        let mut next = || numbers.next().map_or(0, u64::from_le_bytes);
         Self {
             downloads: next(),
             uploads: next(),
