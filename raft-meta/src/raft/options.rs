@@ -108,6 +108,8 @@ pub(super) fn config(options: &MemberOptions) -> Result<Arc<Config>, StartError>
         // `log_compaction` triggers snapshots and purges instead, because it counts bytes too.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
+        // A follower may return on an older copy of its disk. The leader would send it the same entries for ever.
+        allow_log_reversion: Some(true),
         // Members with openraft 0.9 have no such message.
         enable_pre_vote: Some(false),
         // A leader that was replaced while it was down would depose its successor by an election at its start.

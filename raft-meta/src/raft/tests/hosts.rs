@@ -203,14 +203,21 @@ impl<M: SimMachine> SimCluster<M> {
     /// Restarts all members with saved disks.
     pub(crate) async fn restore(self: &Rc<Self>, saved: &Saved<M>) {
         let all: Vec<_> = (1..=MEMBERS).collect();
-        self.end(&all).await;
-        for (id, host) in &mut *self.hosts.borrow_mut() {
+        self.put_back(saved, &all).await;
+        self.net.get().world += 1;
+        self.start_all().await;
+    }
+
+    /// Ends some members, and gives them their saved disks.
+    pub(super) async fn put_back(&self, saved: &Saved<M>, ids: &[u64]) {
+        self.end(ids).await;
+        let mut hosts = self.hosts.borrow_mut();
+        for id in ids {
             let (disk, machine) = &saved.0[id];
+            let host = hosts.get_mut(id).unwrap();
             host.disk = disk.copy();
             host.machine = machine.after_power_cut(false);
         }
-        self.net.get().world += 1;
-        self.start_all().await;
     }
 
     /// Injects a random fault and ends it.

@@ -42,6 +42,22 @@ async fn wait_for_removal(cluster: &Cluster, removed: u64) {
 }
 
 #[test]
+fn a_follower_on_an_older_copy_of_its_disk_catches_up_under_the_same_leader() {
+    play(0, async {
+        let (cluster, ..) = start(3).await;
+        let saved = cluster.save().await;
+        cluster.settle(b"forgotten").await;
+        let before = cluster.member(1).unwrap().status();
+        let follower = before.leader.unwrap() % 3 + 1;
+        cluster.put_back(&saved, &[follower]).await;
+        cluster.start(follower).await;
+        cluster.settle(b"later").await;
+        assert_eq!(cluster.member(follower).unwrap().status().term, before.term);
+        cluster.stop().await;
+    });
+}
+
+#[test]
 fn a_new_leader_completes_a_change_of_membership() {
     play(0, async {
         let (cluster, leader, followers) = start(5).await;
