@@ -89,6 +89,11 @@ fn gnupg_and_this_crate_read_each_other() {
         ),
         (KeyAlgorithm::Rsa4096, "ed25519 sign", &["cv25519 encr"]),
         (KeyAlgorithm::Curve25519, "nistp384 sign", &["nistp384 encr"]),
+        (
+            KeyAlgorithm::Curve25519,
+            "brainpoolP256r1 sign",
+            &["brainpoolP384r1 encr"],
+        ),
     ] {
         let (partner, ours) = (Partner::new(), [PgpKey::generate(algorithm, "acme").unwrap()]);
         let fingerprint = partner.generate("", primary, subkeys);
@@ -233,7 +238,7 @@ fn revoked_and_unsupported_keys_are_refused() {
     assert_eq!(refusal(&partner), Some(KeyError::Revoked));
     for (primary, subkey, reason) in [
         ("dsa1024 cert", "elg1024 encr", KeyError::ElGamal),
-        ("brainpoolP256r1 sign", "brainpoolP256r1 encr", KeyError::Unsigned),
+        ("brainpoolP512r1 sign", "brainpoolP512r1 encr", KeyError::Unsigned),
     ] {
         let partner = Partner::new();
         partner.generate("", primary, &[subkey]);
