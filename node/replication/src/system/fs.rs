@@ -78,7 +78,9 @@ impl File {
 /// Writes past the page cache where that is possible: no client reads a backup.
 pub(crate) fn write(path: &Path, offset: u64, bytes: &[u8], is_durable: bool) -> io::Result<()> {
     let flags = if is_durable { libc::O_DSYNC } else { 0 };
-    let is_aligned = offset.is_multiple_of(BLOCK_BYTES as u64) && bytes.len().is_multiple_of(BLOCK_BYTES);
+    let is_aligned = offset.is_multiple_of(BLOCK_BYTES as u64)
+        && bytes.len().is_multiple_of(BLOCK_BYTES)
+        && bytes.as_ptr().addr().is_multiple_of(BLOCK_BYTES);
     let direct = if is_aligned { libc::O_DIRECT } else { 0 };
     let file = match to_write().custom_flags(flags | direct).open(path) {
         Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
