@@ -81,6 +81,9 @@ export async function storeInBucket(admin) {
   await press(admin.dialog, "Create");
   await admin.answer("Save this change?", "Save");
   await admin.soon(admin.sees("Cached on this server"));
+  // The mirror creates its folder when it starts.
+  const entries = async () => (await customer.post("/api/list/entries", { recursive: true })).items;
+  await until(async () => (await entries()).some(({ path }) => path === "/in/more"), true);
 
   const requests = [];
   page.on("request", (request) => request.url().endsWith("/mirrors") && requests.push(request));
