@@ -148,16 +148,15 @@ impl Member {
         Ok(member)
     }
 
-    /// Stands for election at once if the cluster is new, or if this member is its only voter.
+    /// Stands for election at once if the cluster is new. openraft does that itself for an only voter.
     async fn begin_first_election(&self, is_new_cluster: bool) -> Result<(), StartError> {
         // The reply also shows that Raft's task has made its first report, which `status` reads.
         let raft = &self.inner.raft;
-        let id = self.inner.options.id;
-        let is_only_voter = raft
-            .with_raft_state(move |state| state.membership_state.effective().voter_ids().eq([id]))
+        let voters = raft
+            .with_raft_state(|state| state.membership_state.effective().voter_ids().count())
             .await
             .map_err(|error| StartError::Raft(error.to_string()))?;
-        if is_new_cluster || is_only_voter {
+        if is_new_cluster && voters > 1 {
             self.elect().await.map_err(StartError::Raft)?;
         }
         Ok(())
