@@ -5,7 +5,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 
 use filegrid_common::atomic_file;
-use rcgen::{CertificateParams, DnType, KeyPair};
+use rcgen::{CertificateParams, DnType, KeyPair, PKCS_ECDSA_P256_SHA256};
 
 use super::CertificateFiles;
 
@@ -47,7 +47,7 @@ pub(super) fn ensure(data: &Path) -> Result<CertificateFiles, String> {
 ///
 /// Returns a message with the cause, such as a wrong name.
 pub fn create_self_signed(names: Vec<String>) -> Result<(String, String), String> {
-    let key = KeyPair::generate().map_err(|error| failed(&error))?;
+    let key = new_server_key().map_err(|error| failed(&error))?;
     let mut params = CertificateParams::new(names).map_err(|error| failed(&error))?;
     params.distinguished_name.remove(DnType::CommonName);
     params
@@ -59,4 +59,13 @@ pub fn create_self_signed(names: Vec<String>) -> Result<(String, String), String
 
 fn failed(error: &dyn std::fmt::Display) -> String {
     format!("cannot create a self-signed certificate: {error}")
+}
+
+/// Creates the key of a server's certificate. It uses P-256, because some devices support no other curve.
+///
+/// # Errors
+///
+/// If the system provides no random bytes.
+pub fn new_server_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
 }

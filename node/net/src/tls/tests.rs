@@ -507,6 +507,8 @@ fn the_self_made_certificate_is_kept_for_its_owner_alone() {
         again.certificates().fingerprint()
     );
     assert_eq!(tls.certificates().fingerprint().len(), 95);
-    let key = std::fs::metadata(data.path().join("tls/self-made.key")).unwrap();
-    assert_eq!(key.permissions().mode() & 0o777, 0o600);
+    let file = data.path().join("tls/self-made.key");
+    assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+    let key = rcgen::KeyPair::from_pem(&std::fs::read_to_string(file).unwrap()).unwrap();
+    assert_eq!(key.algorithm(), &rcgen::PKCS_ECDSA_P256_SHA256);
 }

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use filegrid_base::clock;
-use filegrid_net::tls::Tls;
+use filegrid_net::tls::{Tls, new_server_key};
 use instant_acme::{
     Account, AuthorizationStatus, CertificateIdentifier, ChallengeType, Error, Identifier, NewAccount,
     NewOrder, Order, OrderStatus, RetryPolicy,
 };
+use rcgen::{CertificateParams, CertificateSigningRequest, DistinguishedName};
 use rustls::pki_types::CertificateDer;
 
 use super::AcmeSettings;
@@ -70,7 +71,8 @@ impl Authority {
         let proved = self.prove_names(&mut order).await;
         self.tls.certificates().challenges().clear();
         proved?;
-        let key = order.finalize().await.map_err(describe)?;
+        let (key, request) = signing_request(&self.settings.names).map_err(|error| error.to_string())?;
+        order.finalize_csr(request.der()).await.map_err(describe)?;
         let chain = order.poll_certificate(&POLLS).await.map_err(describe)?;
         self.files.save_certificate(&format!("{key}{chain}"))
     }
@@ -150,6 +152,14 @@ impl Authority {
         let width_s = ends_at_s.saturating_sub(begins_at_s).max(1);
         Ok((begins_at_s + u64::from_le_bytes(random) % width_s, pause))
     }
+}
+
+/// Returns a new key in PEM, and the request for its certificate.
+fn signing_request(names: &[String]) -> Result<(String, CertificateSigningRequest), rcgen::Error> {
+    let key = new_server_key()?;
+    let mut parameters = CertificateParams::new(names)?;
+    parameters.distinguished_name = DistinguishedName::new();
+    Ok((key.serialize_pem(), parameters.serialize_request(&key)?))
 }
 
 /// Creates an order that replaces the current certificate (RFC 9773, section 5), or else a plain one.
