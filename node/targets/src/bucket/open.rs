@@ -217,6 +217,7 @@ fn open_gcs(
     let endpoint = endpoint.as_deref().unwrap_or("https://storage.googleapis.com");
     let objects = builder
         .with_bucket_name(&target.bucket)
+        .with_disable_bulk_delete(true)
         .with_retry(client.retries())
         .with_config(GoogleConfigKey::Client(ClientConfigKey::AllowHttp), "false")
         .with_http_connector(client.for_store(lacks_credentials, "GOOGLE_SERVICE_ACCOUNT"))

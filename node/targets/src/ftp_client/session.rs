@@ -362,7 +362,7 @@ impl FtpSession {
         mut transfer: Transfer,
     ) -> Result<Result<(), FtpReply>, TargetError> {
         // The server may have closed its side already.
-        let _ = timeout(OUTBOUND_IDLE_TIMEOUT, transfer.shutdown()).await;
+        let _ = timeout(OUTBOUND_IDLE_TIMEOUT, transfer.get_mut().shutdown()).await;
         // `suppaftp` drops the text of the reply that `finish` reads. So it gets the reply to `NOOP` instead.
         let first = self.command("NOOP").await?;
         self.is_reusable = false;
@@ -393,7 +393,8 @@ impl FtpSession {
 /// Reads the next bytes of a data connection. Returns `None` at its end.
 pub(super) async fn receive(transfer: &mut Transfer) -> Result<Option<Bytes>, TargetError> {
     let mut bytes = BytesMut::with_capacity(READ_BYTES);
-    let read = timeout(OUTBOUND_IDLE_TIMEOUT, transfer.read_buf(&mut bytes)).await;
+    // Reading from `transfer` itself would consume the final reply, whose text `finish_listing` needs.
+    let read = timeout(OUTBOUND_IDLE_TIMEOUT, transfer.get_mut().read_buf(&mut bytes)).await;
     match read.map_err(|_| too_slow())? {
         Ok(0) => Ok(None),
         // A short read must not keep the whole buffer in memory.
