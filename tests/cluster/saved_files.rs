@@ -121,7 +121,7 @@ fn a_node_serves_a_whole_chain_from_one_untidy_file_and_warns_of_expiry() {
         parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         parameters
     };
-    let new_key = || KeyPair::generate().unwrap();
+    let new_key = || KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let root = CertifiedIssuer::self_signed(authority("root"), new_key()).unwrap();
     let middle = CertifiedIssuer::signed_by(authority("middle"), new_key(), &root).unwrap();
     let (key, parameters) = (

@@ -64,7 +64,8 @@ fn tokens_that_are_not_ours_are_refused() {
         ),
         ("HMAC with the public key as DER", hmac(&spki)),
         ("HMAC with the public key as PEM", hmac(pem.as_bytes())),
-        ("HMAC with nothing", hmac(b"")),
+        // HMAC pads its key with zeros, so this equals the empty key, which the library refuses to sign with.
+        ("HMAC with nothing", hmac(&[0])),
         (
             "our signature under HS256",
             unsigned(json!({"alg": "HS256", "kid": forge.kid})) + "." + signature,

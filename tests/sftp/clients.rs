@@ -175,21 +175,12 @@ fn old_clients_need_a_switch() {
 
 #[test]
 #[ignore = "needs ssh-audit"]
-fn an_audit_finds_no_failure_but_the_curve_that_old_clients_need() {
+fn an_audit_finds_no_failure() {
     let server = server();
     let mut audit = Command::new("ssh-audit");
-    audit.args([
-        "-n",
-        "-l",
-        "fail",
-        "-p",
-        &server.port_of("sftp").to_string(),
-        "127.0.0.1",
-    ]);
+    audit.args(["-n", "-p", &server.port_of("sftp").to_string(), "127.0.0.1"]);
     let output = run(&mut audit);
     let report = String::from_utf8_lossy(&output.stdout).into_owned();
-    let mut failures = report.lines().filter(|line| line.contains("[fail]"));
-    // OpenSSH offers this curve by default too, for the key exchange and as a host key.
-    assert!(failures.all(|line| line.contains("-sha2-nistp256")), "{report}");
+    assert!(!report.contains("[fail]"), "{report}");
     assert!(report.contains("ecdh-sha2-nistp256"), "{report}");
 }
