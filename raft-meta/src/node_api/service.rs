@@ -95,17 +95,11 @@ impl NodeService {
     /// member.
     async fn stream_registry(&self, mut at: RegistryPosition, to: ItemSender) -> Result<(), RpcError> {
         let mut position = self.store.registry_position();
-        let mut sign = tokio::time::interval(Duration::from_millis(REGISTRY_HEARTBEAT_MS));
+        let period = Duration::from_millis(REGISTRY_HEARTBEAT_MS);
+        let mut sign = tokio::time::interval_at(Instant::now() + period, period);
+        // The stream begins with a barrier: this member must not send less than another has sent before.
+        let mut signs = true;
         loop {
-            let signs = tokio::select! {
-                // The first tick is immediate: this member must not send less than another has sent before.
-                biased;
-                _ = sign.tick() => true,
-                changed = position.changed() => {
-                    changed.map_err(|_| RpcError::NotNow("the member is stopping".to_owned()))?;
-                    false
-                }
-            };
             if signs {
                 self.catch_up().await?;
             }
@@ -124,6 +118,14 @@ impl NodeService {
                     return Ok(());
                 }
             }
+            signs = tokio::select! {
+                biased;
+                _ = sign.tick() => true,
+                changed = position.changed() => {
+                    changed.map_err(|_| RpcError::NotNow("the member is stopping".to_owned()))?;
+                    false
+                }
+            };
         }
     }
 
