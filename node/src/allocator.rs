@@ -9,7 +9,9 @@
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Lets buffers have huge pages. The feature `no_thp` of mimalloc forbids them to the whole process at its start.
+/// Lets buffers have huge pages.
+///
+/// The feature `no_thp` of mimalloc forbids them to the whole process at its start.
 pub(crate) fn allow_huge_pages() {
     if std::env::var_os("MIMALLOC_ALLOW_THP").is_none() {
         // Without them, the buffers are only slower.

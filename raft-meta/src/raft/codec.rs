@@ -127,7 +127,9 @@ pub(super) fn read_append(mut from: Bytes) -> Option<AppendEntriesRequest<Types>
     all_read(&from, request)
 }
 
-/// Encodes the reply to an append. A follower accepts all entries or none, and the layout has no hint for a conflict.
+/// Encodes the reply to an append.
+///
+/// A follower accepts all entries or none, and the layout has no hint for a conflict.
 pub(super) fn write_append_answer(answer: &AppendResult<Types>) -> Bytes {
     let mut to = BytesMut::with_capacity(32);
     match answer {

@@ -63,7 +63,9 @@ impl RaftMembership for Members {
             .any(|voters| current.contains(voters))
     }
 
-    /// Joins only the newest voters with the goal. openraft's own type would extend a joint configuration to three.
+    /// Joins only the newest voters with the goal.
+    ///
+    /// openraft's own type would extend a joint configuration to three.
     fn joint_with(&self, goal: &Self) -> Self {
         let newest = self.get_joint_config().last();
         let configurations = newest.into_iter().chain(goal.get_joint_config());

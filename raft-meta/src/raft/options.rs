@@ -14,7 +14,7 @@ use crate::state_machine::MachineError;
 pub struct Timing {
     /// Interval between the heartbeats of a leader.
     pub heartbeat_ms: u64,
-    /// Shortest random time before an election, and the timeout for the reply to a heartbeat or a vote request.
+    /// Shortest random time before an election; also the timeout of a heartbeat or a vote request.
     ///
     /// A follower without contact to a leader waits `election_max_ms` and a random time between
     /// `election_min_ms` and `election_max_ms` before it stands for election.

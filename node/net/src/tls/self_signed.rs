@@ -61,7 +61,9 @@ fn failed(error: &dyn std::fmt::Display) -> String {
     format!("cannot create a self-signed certificate: {error}")
 }
 
-/// Creates the key of a server's certificate. It uses P-256, because some devices support no other curve.
+/// Creates the key of a server's certificate.
+///
+/// It uses P-256, because some devices support no other curve.
 ///
 /// # Errors
 ///
