@@ -50,7 +50,18 @@ export async function checkState(page, state) {
   if (!(await page.evaluate(() => "axe" in window))) {
     await page.evaluate(readFileSync(require.resolve("axe-core/axe.min.js"), "utf8"));
   }
-  const { violations } = await page.evaluate(() => window.axe.run(document, { resultTypes: ["violations"] }));
+  const violations = await page.evaluate(async () => {
+    const { violations } = await window.axe.run(document, { resultTypes: ["violations"] });
+    // A long name has two parts. axe takes a cut within a word for a space, although text and label are equal.
+    const hasOwnLabel = ({ target }) => {
+      const shown = document.querySelector(target[0]);
+      return shown.textContent !== shown.ariaLabel;
+    };
+    for (const one of violations) {
+      if (one.id === "label-content-name-mismatch") one.nodes = one.nodes.filter(hasOwnLabel);
+    }
+    return violations.filter(({ nodes }) => nodes.length > 0);
+  });
   const found = violations.map(({ id, help, nodes }) => `${id}: ${help}: ${nodes.map((node) => node.target)}`);
   assert.deepEqual(found, [], `axe on ${state}`);
   const wide = await page.$$eval("body, .view, .view-body, dialog", (parts) =>
