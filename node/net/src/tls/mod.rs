@@ -32,8 +32,7 @@ pub use self::error::TlsError;
 pub use self::handshake::Handshake;
 pub use self::mutual_tls::{NodeTls, is_node};
 pub use self::role::TlsRole;
-pub use self::self_signed::create_self_signed;
-pub use self::self_signed::new_server_key;
+pub use self::self_signed::{create_self_signed, new_server_key};
 pub use self::session::Session;
 
 /// First byte of a TLS connection: a handshake record.

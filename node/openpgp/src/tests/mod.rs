@@ -95,7 +95,8 @@ fn compressed(packets: &[u8]) -> Vec<u8> {
 
 /// Encrypts any bytes properly, as each owner of the public key can.
 fn seal(key: &PgpKey, cipher: SymmetricKeyAlgorithm, packets: &[u8]) -> Vec<u8> {
-    let (session_key, subkey) = (cipher.new_session_key(&mut rng()), &key.public.public_subkeys[0]);
+    let session_key = cipher.new_session_key(&mut rng());
+    let subkey = &key.public.public_subkeys[0];
     let recipient =
         PublicKeyEncryptedSessionKey::from_session_key_v3(&mut rng(), &session_key, cipher, subkey, false);
     let mut message = Vec::new();

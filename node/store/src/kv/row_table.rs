@@ -212,7 +212,8 @@ impl TableSnapshot {
     /// Each step scans the base only as far as its changed rows go. Once the table is written, the LSM tree has these
     /// too, hidden from an older snapshot, and would pass all of them in search of its first row.
     fn merge(&self, from: &[u8], to: &[u8], is_back: bool, visit: &mut Visit<'_>) -> Result<(), ViewError> {
-        let (mut rest, mut count) = (Key::from(from)..Key::from(to), STEP_MIN_ROWS);
+        let mut rest = Key::from(from)..Key::from(to);
+        let mut count = STEP_MIN_ROWS;
         while rest.start < rest.end {
             let (changed, border) = self.copy_changed(&rest, is_back, count);
             let step = if is_back {

@@ -71,7 +71,8 @@ fn check(view: &dyn View, model: &Model, random: &mut SmallRng) {
         let exists = view.get(&from, &mut |value| found = Some(value.to_vec()));
         assert_eq!(exists.unwrap(), found.is_some());
         assert_eq!(found.as_ref(), model.get(&from));
-        let (is_back, max) = (random.random_bool(0.5), [1, 9, 1000][random.random_range(0..3)]);
+        let is_back = random.random_bool(0.5);
+        let max = [1, 9, 1000][random.random_range(0..3)];
         let mut rows: Vec<_> = model.clone().into_iter().collect();
         rows.retain(|(key, _)| (&from..&to).contains(&key));
         if is_back {
