@@ -173,6 +173,58 @@ fn a_database_finds_its_files_as_they_were_at_the_last_fsync() {
     assert!(mount.get("/db") == content);
 }
 
+/// Drops the connection of a session, and waits until the node has stored what the session leaves.
+fn leave(server: &Server, session: Sftp) {
+    let count = || {
+        let sessions = server.ask_admin(server.operator_token(), "GET", "/admin/sessions", &Value::Null);
+        sessions.json()["items"].as_array().unwrap().len()
+    };
+    let before = count();
+    session.drop_connection();
+    poll_eq!(count(), before - 1);
+}
+
+#[test]
+fn the_late_end_of_a_session_does_not_disturb_its_successor() {
+    let server = server();
+    let mut new = Sftp::start(&server);
+    for (path, unsynced) in [("/idle", ""), ("/busy", " and more")] {
+        let mut old = Sftp::start(&server);
+        let open = old.open(path, PUT);
+        assert_eq!([old.write(&open, 0, b"synced"), old.fsync(&open)], [OK; 2]);
+        assert_eq!(old.write(&open, 6, unsynced.as_bytes()), OK);
+        let open = new.open(path, WRITE);
+        assert_eq!(new.write(&open, 0, b"S"), OK);
+        leave(&server, old);
+        assert_eq!(new.close(&open), OK, "{path}");
+        assert_eq!(server.get(path).text(), "Synced");
+    }
+    let bin = server.ask(&server.token, "GET", "/bin", &Value::Null).json();
+    assert_eq!(bin["items"].as_array().unwrap().len(), 1, "{bin}");
+    assert_eq!(server.restore_synced("/busy"), b"synced and more");
+}
+
+#[test]
+fn the_late_end_of_a_session_leaves_the_synced_bytes_of_its_successor() {
+    let server = server();
+    let mut new = Sftp::start(&server);
+    for (path, has_synced) in [("/plain", false), ("/synced", true)] {
+        let mut old = Sftp::start(&server);
+        let open = old.open(path, PUT);
+        if has_synced {
+            assert_eq!([old.write(&open, 0, b"o"), old.fsync(&open)], [OK; 2]);
+        }
+        assert_eq!(old.write(&open, 0, b"old"), OK);
+        let open = new.open(path, WRITE | CREATE);
+        assert_eq!([new.write(&open, 0, b"newer"), new.fsync(&open)], [OK; 2]);
+        leave(&server, old);
+        let mut third = Sftp::start(&server);
+        let open = third.open(path, READ | WRITE);
+        assert_eq!(third.read(&open, 0, 100), Ok(b"newer".to_vec()), "{path}");
+        leave(&server, third);
+    }
+}
+
 #[test]
 fn fsync_fails_for_good_if_another_client_has_replaced_the_file() {
     let server = server();

@@ -96,7 +96,7 @@ impl<P: AsRef<[u8]> + 'static> FileWriter<P> {
         self.pieces.size()
     }
 
-    /// Returns true if the content differs from that of the opened file.
+    /// Returns true if the content is neither that of the opened file, nor that of [`Self::note_kept`].
     #[must_use]
     pub fn is_changed(&self) -> bool {
         self.changed
@@ -464,12 +464,14 @@ impl<P: AsRef<[u8]> + 'static> FileWriter<P> {
         }
         self.streams.clear();
         self.pieces = ExtentMap::new(stored.content.size);
+        self.changed = true;
         self.keep_stream(stored);
         Ok(())
     }
 
-    /// Drops inline blobs of `content`, which a resumable upload has already written to the log.
-    pub fn drop_logged_blobs(&mut self, content: &FileContent) {
+    /// Notes that a resumable upload has the current `content`, whose inline blobs are in the log.
+    pub fn note_kept(&mut self, content: &FileContent) {
+        self.changed = false;
         for stream in &mut self.streams {
             let used = |blob: &InlineBlob| content.extents.iter().any(|extent| extent.blob == blob.id);
             stream.stored.inline_blobs.retain(|blob| !used(blob));

@@ -372,9 +372,11 @@ impl Upload {
 
     /// Detaches this upload from the continued one if that has ended meanwhile, and returns true if so.
     ///
-    /// Resumable uploads end when they are too old, or when newer ones need their place.
+    /// Resumable uploads end when they are too old, when newer ones need their place, or when another session replaces
+    /// them. The session that a client has left behind does so when the node notices its end.
     async fn detach_if_ended(&mut self, writer: &mut FileWriter) -> Result<bool, Error> {
-        if self.continued.is_none() || self.target.interrupted()?.is_some() {
+        let kept = self.target.interrupted()?.map(|upload| upload.id);
+        if self.continued.is_none_or(|own| Some(own.id) == kept) {
             return Ok(false);
         }
         let version = self.base();
@@ -478,7 +480,7 @@ impl Upload {
             id: kept.id,
             base: kept.base,
         });
-        writer.drop_logged_blobs(&content);
+        writer.note_kept(&content);
         Ok(())
     }
 
@@ -498,6 +500,12 @@ impl Upload {
         Ok(is_kept.then_some(content))
     }
 
+    /// Returns true if another session has continued this upload, or has synced bytes at its path.
+    fn is_superseded(&self) -> bool {
+        let kept = self.target.interrupted().ok().flatten();
+        kept.is_some_and(|kept| self.continued.map_or(kept.is_synced(), |own| own.id != kept.id))
+    }
+
     /// Ends the upload without publishing it. Keeps the received bytes if the account can resume it.
     pub(super) async fn abort(mut self) {
         let Some(mut writer) = self.writer.take() else {
@@ -505,7 +513,7 @@ impl Upload {
         };
         let aborted = writer.abort().await;
         let is_useful = !self.is_removed && writer.is_changed() && writer.size() > 0 && writer.is_beginning();
-        if aborted.is_ok() && is_useful && self.target.can_resume(self.base()) {
+        if aborted.is_ok() && is_useful && self.target.can_resume(self.base()) && !self.is_superseded() {
             let kept = self.keep(&mut writer, None).await;
             log_unless_kept(&self.target.path, kept.map(|content| content.is_some()));
         }
