@@ -14,7 +14,7 @@ use futures::StreamExt as _;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, ForwardReason, RaftError};
-use openraft::{ChangeMembers, ServerState};
+use openraft::{ChangeMembers, LogIdOptionExt as _, ServerState};
 
 use super::leadership;
 use super::member::{Inner, Member};
@@ -406,16 +406,22 @@ impl Member {
         if status.voters().count() > 3 {
             tokio::time::sleep(lease).await;
         }
+        // The metrics lack an entry that Raft is still writing to the disk. This request waits behind that write.
+        let raft = &self.inner.raft;
+        let entries = raft.with_raft_state(|state| state.log_ids.last().next_index());
+        let stopped = |_| MembersError::NotNow("the member is stopping".to_owned());
+        let entries = entries.await.map_err(stopped)?;
         // Nobody votes for a member that lacks an entry, and the outcome of an entry in flight would be unknown.
-        let mut metrics = self.inner.raft.metrics();
+        let mut metrics = raft.metrics();
         let settled = metrics.wait_for(|metrics| {
             let status = Status::of(metrics);
             let mut members = status.members.iter();
-            status.applied == status.entries
+            status.entries >= entries
+                && status.applied == status.entries
                 && members.any(|one| one.id == id && one.entries == Some(status.entries))
         });
         let _ = tokio::time::timeout(lease, settled).await;
-        let mut server = self.inner.raft.server_metrics();
+        let mut server = raft.server_metrics();
         for _ in 0..6 {
             // Ignore the reply: a successful election shows in the status.
             let _ = self.inner.carrier.call(&to, Method::ELECT, Bytes::new()).await;

@@ -157,6 +157,28 @@ fn a_new_leader_passes_on_its_role_in_one_election() {
     });
 }
 
+#[test]
+fn a_transfer_waits_for_the_entry_that_the_leader_is_writing() {
+    play(0, async {
+        let (cluster, mut leader, _) = start(3).await;
+        for round in 0..30 {
+            let old = cluster.member(leader).unwrap();
+            let term = old.status().term;
+            leader = leader % 3 + 1;
+            let transfer = async {
+                sleep(Duration::from_millis(round % 3)).await;
+                old.change(MembersChange::Transfer(leader)).await
+            };
+            let (proposed, transferred) = tokio::join!(old.propose(b"in flight"), transfer);
+            proposed.unwrap();
+            transferred.unwrap();
+            assert_eq!(old.status().term, term + 1, "round {round}");
+            sleep(LEASE).await;
+        }
+        cluster.stop().await;
+    });
+}
+
 /// Proposes a command in a task, and gives it the time to become an entry.
 async fn begin_proposal(
     member: Member,
