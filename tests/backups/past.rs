@@ -58,10 +58,7 @@ fn only_days_that_the_operator_asks_for_end_the_rollback() {
     let mut node = Server::start();
     node.begin_at_version_0_5();
     protect(&node, &bucket);
-    let is_raised = || {
-        let registry = fs::read_to_string(node.data().join("registry.json")).unwrap();
-        registry.contains(r#""ClusterVersion": "0.6""#)
-    };
+    let is_raised = || node.is_at_version_0_6();
     assert!(get(&node, "/admin/backups")["targets"][0]["keepDays"] == 0 && !is_raised());
     ctl(&node, &["protect", &target_id(&node), "--keep-days", "7"], 0);
     poll(is_raised);

@@ -1,10 +1,36 @@
 //! The steps `sign` and `verify`, and unusual messages and keys, with GnuPG as the partner.
 
-use filegrid_harness::{Server, random_bytes};
+use filegrid_harness::{Server, poll_eq, random_bytes};
 use serde_json::{Value, json};
 
 use super::flow::{Flow, send, wait_for_events};
 use super::steps::{Bank, assert_refused, create_key, with_steps};
+
+#[test]
+#[ignore = "needs gpg"]
+fn a_key_that_the_last_release_cannot_read_raises_the_cluster_version() {
+    let mut server = Server::start();
+    server.begin_at_version_0_5();
+    let bank = Bank::new(&server, "never");
+    bank.run("gpg --quick-generate-key modern brainpoolP256r1 sign never");
+    for (name, is_new) in [("bank", false), ("modern", true)] {
+        let armored = bank.run(&format!("gpg --armor --export {name}"));
+        let key = create_key(&server, json!({"name": name, "armored": armored}));
+        poll_eq!(server.is_at_version_0_6(), is_new);
+        let changed = send(
+            &server,
+            "PATCH",
+            &format!("/keys/{}", key["id"].as_str().unwrap()),
+            &key,
+        );
+        assert_eq!(
+            changed.json()["usesBrainpool"] == true,
+            is_new,
+            "{}",
+            changed.text()
+        );
+    }
+}
 
 #[test]
 #[ignore = "needs gpg"]

@@ -1,8 +1,9 @@
 //! A key with the purposes and lifetimes of its parts.
 
 use pgp::composed::{ArmorOptions, SignedPublicKey, SignedSecretKey};
+use pgp::crypto::ecc_curve::ECCCurve;
 use pgp::crypto::sym::SymmetricKeyAlgorithm;
-use pgp::types::{DecryptionKey, Fingerprint, KeyDetails as _, SigningKey, VerifyingKey};
+use pgp::types::{DecryptionKey, Fingerprint, KeyDetails as _, PublicParams, SigningKey, VerifyingKey};
 
 /// Reason why a key cannot be imported or generated.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -21,8 +22,8 @@ pub enum KeyError {
     ElGamal,
     /// No signature of the key on itself is valid.
     #[error(
-        "the key has no valid self-signature: it is damaged, or uses an unsupported algorithm such as Brainpool; \
-         ask for one with RSA or Curve25519"
+        "the key has no valid self-signature: it is damaged, or uses an unsupported algorithm such as \
+         brainpoolP512r1; ask for one with RSA or Curve25519"
     )]
     Unsigned,
     /// Its owner has revoked the key.
@@ -116,6 +117,20 @@ impl PgpKey {
     #[must_use]
     pub fn serves(&self, purpose: Purpose) -> bool {
         self.parts_for(purpose).next().is_some()
+    }
+
+    /// Returns true if the primary key or a subkey is on a Brainpool curve.
+    #[must_use]
+    pub fn uses_brainpool(&self) -> bool {
+        let mut curves = self
+            .parts
+            .iter()
+            .filter_map(|part| match self.verifier_of(part).public_params() {
+                PublicParams::ECDSA(parameters) => Some(parameters.curve()),
+                PublicParams::ECDH(parameters) => Some(parameters.curve_params.curve()),
+                _ => None,
+            });
+        curves.any(|curve| matches!(curve, ECCCurve::BrainpoolP256r1 | ECCCurve::BrainpoolP384r1))
     }
 
     /// Returns the fingerprints of the parts that can decrypt.

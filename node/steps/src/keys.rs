@@ -46,6 +46,11 @@ pub struct KeySettings {
     pub purposes: Vec<String>,
     /// Fingerprints of the subkeys with which the node can decrypt.
     pub decryption_subkeys: Vec<String>,
+    /// True for a key with a Brainpool curve.
+    ///
+    /// Nodes of 0.5 cannot read such a key, so this field raises the cluster version.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub uses_brainpool: bool,
 }
 
 /// Write-only fields of a request.
@@ -243,6 +248,7 @@ impl StoredKey {
                 .map(|purpose| KeyUse::OpenPgp(purpose).verb().to_owned())
                 .collect(),
             decryption_subkeys: key.decryption_fingerprints(),
+            uses_brainpool: key.uses_brainpool(),
         };
         Ok(Self {
             armored,

@@ -41,7 +41,7 @@ const SETTINGS_OF_V0_5: &[&str] = &[
     "serverSideEncryption",
 ];
 /// Keys that 0.6 has introduced. An older node would delete the past.
-const SETTINGS_OF_V0_6: &[&str] = &["keepDays"];
+const SETTINGS_OF_V0_6: &[&str] = &["keepDays", "usesBrainpool"];
 /// Event types that 0.5 has introduced. An older node cannot run a webhook that lists one.
 const EVENT_TYPES_OF_V0_5: &[&str] = &["flow.decided", "flow.superseded", "job.reminder"];
 

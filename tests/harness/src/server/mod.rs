@@ -141,6 +141,12 @@ impl Server {
         self.start_again();
     }
 
+    /// Returns true if a single server has stored the cluster version 0.6.
+    pub fn is_at_version_0_6(&self) -> bool {
+        let registry = std::fs::read_to_string(self.data().join("registry.json")).unwrap();
+        registry.contains(r#""ClusterVersion": "0.6""#)
+    }
+
     /// Starts another process on a copy of this server's data.
     pub fn start_copy(&self, data: &Path) -> Self {
         let mut server = Self::on(data, self.settings.clone(), |_| {});
