@@ -14,6 +14,7 @@ use crate::cluster_state::{Batch, Reply, ShippedChange, Start, StoreCommand};
 use crate::config::{Config, Listen};
 use crate::raft::Client;
 use crate::server::MemberServer;
+use crate::state_machine::StateMachine as _;
 
 const NODE: u64 = 7;
 const TENANT: AssociationId = AssociationId::from_u128(1);
@@ -27,6 +28,14 @@ struct World {
 impl World {
     async fn start() -> Self {
         Self::start_with(Vec::new()).await
+    }
+
+    async fn start_without_leader() -> Self {
+        let other = Destination {
+            member: 2,
+            address: "127.0.0.1:1".to_owned(),
+        };
+        Self::start_with(vec![other]).await
     }
 
     /// Starts the first member of a cluster whose other members do not run.
@@ -304,11 +313,7 @@ async fn what_is_no_request_is_refused() {
 
 #[tokio::test]
 async fn a_member_that_knows_no_leader_returns_no_stale_lists() {
-    let other = Destination {
-        member: 2,
-        address: "127.0.0.1:1".to_owned(),
-    };
-    let world = World::start_with(vec![other]).await;
+    let world = World::start_without_leader().await;
     let (nodes, lost) = tokio::join!(
         world.client.call(NODE_LIST, Bytes::new()),
         world.client.call(LOST, Bytes::new()),
@@ -445,6 +450,43 @@ async fn follow(world: &World, watch: &mut ItemStream, following: &mut RegistryF
 async fn watch(world: &World, following: &RegistryFollower) -> ItemStream {
     let from = write_position(following.registry().position());
     world.client.watch(REGISTRY, from).await.unwrap().0
+}
+
+#[tokio::test]
+async fn a_member_that_is_catching_up_streams_no_older_registry() {
+    let world = World::start_without_leader().await;
+    let store = world.serving.nodes().store();
+    // Raft applies old entries like this, before a leader has confirmed that the member is up to date.
+    let replay = async {
+        for number in 1.. {
+            let create = StoreCommand::Registry(registry::RegistryCommand::CreateAssociation {
+                key: AssociationId::from_u128(number),
+                name: String::new(),
+                node: None,
+                created_at: None,
+                created_by: None,
+            });
+            store.apply(vec![Some(create.encode().unwrap())], b"").unwrap();
+            tokio::task::yield_now().await;
+        }
+    };
+    let streams = (0..20).map(async |number| {
+        tokio::time::sleep(Duration::from_millis(5 * number)).await;
+        let from = write_position(registry::RegistryPosition::default());
+        let (mut stream, _) = world.client.watch(REGISTRY, from).await.unwrap();
+        stream.next().await
+    });
+    let first_items = tokio::select! {
+        items = futures::future::join_all(streams) => items,
+        () = replay => unreachable!(),
+    };
+    for item in first_items {
+        assert!(
+            matches!(item, Some(Err(CallError::Refused(RpcError::NotNow(_))))),
+            "{item:?}"
+        );
+    }
+    world.serving.stop().await;
 }
 
 #[tokio::test]

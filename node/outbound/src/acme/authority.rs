@@ -278,6 +278,13 @@ mod tests {
     }
 
     #[test]
+    fn a_requested_certificate_has_a_p256_key() {
+        let (key, _) = signing_request(&["a.test".to_owned()]).unwrap();
+        let key = rcgen::KeyPair::from_pem(&key).unwrap();
+        assert_eq!(key.algorithm(), &rcgen::PKCS_ECDSA_P256_SHA256);
+    }
+
+    #[test]
     fn a_renewal_names_its_certificate_if_the_authority_accepts_that() {
         let mut parameters = rcgen::CertificateParams::new(["a.test".to_owned()]).unwrap();
         parameters.use_authority_key_identifier_extension = true;
