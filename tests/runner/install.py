@@ -243,12 +243,13 @@ def install_conda_packages(needs: set[str]) -> None:
 
 def install(names: Iterable[str]) -> None:
     """Installs what is missing to meet these needs. PATH must be that of `search_path`."""
-    needs = {need for name in names for need in [name, *IMPLIED.get(name, [])]}
+    implied = IMPLIED | {need: ["npm"] for need in npm_requirements()}
+    needs = {need for name in names for need in [name, *implied.get(name, [])]}
     install_in_system(missing_packages(SYSTEM, needs))
     unpack(missing_packages(UNPACKED, needs))
     install_libraries(needs)
     install_python_packages(needs)
-    install_conda_packages(needs | ({"npm"} if needs & npm_requirements().keys() else set()))
+    install_conda_packages(needs)
     install_npm_packages(needs)
 
 
