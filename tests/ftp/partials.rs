@@ -132,6 +132,38 @@ fn what_is_kept_is_cut_continued_or_dropped() {
 }
 
 #[test]
+fn a_broken_replacement_is_not_resumed_behind_the_old_bytes() {
+    let server = server();
+    server.put("/export", b"monday");
+    let mut ftp = login(&server);
+    broken(&mut ftp, "STOR export", b"tue");
+    for (offset, command) in [(6, "STOR export"), (2, "STOR export"), (0, "APPE export")] {
+        ftp.expect(&format!("REST {offset}"), 350);
+        ftp.passive();
+        assert!(ftp.expect(command, 550).contains("upload the whole file again"));
+    }
+    ftp.upload("STOR export", b"tuesday");
+    ftp.upload("APPE export", b"!");
+    assert_eq!(server.get("/export").text(), "tuesday!");
+}
+
+#[test]
+fn an_upload_that_breaks_after_its_file_was_sent_again_leaves_no_part() {
+    let server = server();
+    let [mut old, mut new] = [(); 2].map(|()| login(&server));
+    let Wire::Secure(mut stream) = old.begin("STOR pay") else {
+        panic!("not secure")
+    };
+    stream.write_all(b"mon").unwrap();
+    stream.flush().unwrap();
+    new.upload("STOR pay", b"monday");
+    new.expect("DELE pay", 250);
+    stream.sock.shutdown(std::net::Shutdown::Write).unwrap();
+    old.expect_reply(426);
+    new.expect("SIZE pay", 550);
+}
+
+#[test]
 #[ignore = "slow"]
 fn what_is_kept_ends_when_there_is_a_file() {
     let server = server();
@@ -289,6 +321,13 @@ fn clients_go_on_with_what_they_had_sent() {
         up.display()
     );
     lftp.args(["--norc", "-c", &script]);
+    // lftp begins anew when the node refuses to continue a file whose replacement broke.
+    server.put("/up", &random_bytes(100_000, 8));
+    broken(&mut login(&server), "STOR up", &bytes[..200_000]);
+    assert!(!run(&mut curl).status.success());
+    assert_success(&run(&mut lftp));
+    assert!(server.get("/up").body == bytes);
+    server.call("/api/delete", json!({"Filelist": ["/up"]}));
     for mut client in [curl, lftp] {
         broken(&mut login(&server), "STOR up", &bytes[..200_000]);
         let output = run(&mut client);

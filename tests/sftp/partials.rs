@@ -200,8 +200,73 @@ fn the_late_end_of_a_session_does_not_disturb_its_successor() {
         assert_eq!(server.get(path).text(), "Synced");
     }
     let bin = server.ask(&server.token, "GET", "/bin", &Value::Null).json();
-    assert_eq!(bin["items"].as_array().unwrap().len(), 1, "{bin}");
-    assert_eq!(server.restore_synced("/busy"), b"synced and more");
+    assert_eq!(bin["items"], json!([]));
+}
+
+#[test]
+fn an_upload_is_published_although_another_session_has_replaced_its_part() {
+    let server = server();
+    let [mut old, mut new] = [(); 2].map(|()| Sftp::start(&server));
+    let first = old.open("/f", PUT);
+    assert_eq!([old.write(&first, 0, b"synced"), old.fsync(&first)], [OK; 2]);
+    let second = new.open("/f", WRITE);
+    assert_eq!(new.write(&second, 0, b"S"), OK);
+    assert_eq!([old.write(&first, 6, b" later"), old.fsync(&first)], [OK; 2]);
+    assert_eq!(new.close(&second), OK);
+    assert_eq!(server.get("/f").text(), "Synced");
+    assert_eq!(server.restore_synced("/f"), b"synced later");
+}
+
+#[test]
+fn a_session_that_ends_after_its_file_was_sent_again_leaves_no_part() {
+    let server = server();
+    let [mut old, mut new] = [(); 2].map(|()| Sftp::start(&server));
+    let open = old.open("/pay", PUT);
+    assert_eq!(old.write(&open, 0, b"mon"), OK);
+    new.put("/pay", b"monday");
+    assert_eq!(new.path(REMOVE, "/pay"), OK);
+    leave(&server, old);
+    assert_eq!(new.stat("/pay"), Err(NO_SUCH_FILE));
+}
+
+#[test]
+fn a_broken_replacement_is_not_resumed_behind_the_old_bytes() {
+    let mut server = server();
+    account(&server, "joe", "/", "RW");
+    server.put("/export", b"monday");
+    let mut sftp = Sftp::start(&server);
+    let open = sftp.open("/export", PUT);
+    assert_eq!(sftp.write(&open, 0, b"tue"), OK);
+    server.kill_and_restart();
+    let resume = |sftp: &mut Sftp| {
+        let size = sftp.stat("/export").unwrap().0;
+        let open = sftp.open("/export", WRITE | CREATE);
+        [sftp.write(&open, size, b"!"), sftp.close(&open)]
+    };
+    let mut sftp = Sftp::start(&server);
+    assert_eq!(resume(&mut sftp), [FAILURE; 2]);
+    assert_eq!(server.get("/export").text(), "monday");
+    sftp.put("/export", b"tuesday");
+    assert_eq!(resume(&mut sftp), [OK; 2]);
+    sftp.open("/export", PUT);
+    assert_eq!(resume(&mut Sftp::start_as(&server, "joe")), [OK; 2]);
+    assert_eq!(server.get("/export").text(), "tuesday!!");
+}
+
+#[test]
+#[ignore = "slow"]
+fn running_replacements_displace_no_part() {
+    let server = server();
+    let mut old = Sftp::start(&server);
+    let open = old.open("/part", PUT);
+    assert_eq!(old.write(&open, 0, b"half"), OK);
+    leave(&server, old);
+    let mut sftp = Sftp::start(&server);
+    for path in (0..70).map(|number| format!("/{number}")) {
+        sftp.put(&path, b"old");
+        sftp.open(&path, PUT);
+    }
+    assert_eq!(sftp.stat("/part").unwrap().0, 4);
 }
 
 #[test]

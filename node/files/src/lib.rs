@@ -42,6 +42,7 @@ mod links;
 pub mod list_format;
 mod locks;
 mod name_pattern;
+mod newest_uploads;
 mod other_users;
 mod parents;
 mod placeholders;
@@ -84,6 +85,7 @@ pub use self::links::{
 };
 pub use self::locks::{AssociationLocks, Lock, LockedUse, forget_locks, lock_id};
 pub use self::name_pattern::Pattern;
+pub use self::newest_uploads::UploadTurn;
 pub use self::prepared::{DownloadRequest, PreparedDownload};
 pub(crate) use self::quota::LimitedSource;
 pub use self::quota::{UploadRoom, UserSpace, check_file_length, with_limits};

@@ -147,6 +147,9 @@ impl Session {
         if matches!(base, UploadBase::Nothing) {
             target.files.discard_leftover(&target.path).await?;
         }
+        if base.continues() {
+            target.check_not_replacing()?;
+        }
         let converts_line_ends = self.converts_line_ends();
         if converts_line_ends && base.is_resumed() {
             return Err(cannot_resume_text());
@@ -154,6 +157,7 @@ impl Session {
         let upload = Upload {
             replaced: target.files.check_target(&target.path)?,
             room: target.make_room(announced).await?,
+            turn: target.take_turn(),
             target,
             converts_line_ends,
             unconfirmed_reply: None,

@@ -6,7 +6,7 @@ use filegrid_base::error::Error;
 use filegrid_base::metrics;
 use filegrid_files::{
     CommitError, ContinuedUpload, NewContent, OpenFile, ReceivedFile, SharedContent, Source, UploadRoom,
-    UploadTarget, log_unless_kept,
+    UploadTarget, UploadTurn, log_unless_kept,
 };
 use filegrid_tree::{Precondition, TreeError, TreePath};
 
@@ -25,6 +25,8 @@ pub(super) struct Upload {
     pub(super) replaced: Option<u64>,
     /// Room for the file when the upload began.
     pub(super) room: UploadRoom,
+    /// Tells if the account has begun the upload again meanwhile.
+    pub(super) turn: UploadTurn,
     /// Stores each CRLF as LF.
     pub(super) converts_line_ends: bool,
     /// Reply to an unconfirmed upload. The client is gone, but access log and history show the text.
@@ -88,6 +90,11 @@ impl UploadBase {
         matches!(self, Self::ResumePoint(point) if point.continued.is_some())
     }
 
+    /// Returns true if the data of the client follows bytes that the node has.
+    pub(super) fn continues(&self) -> bool {
+        matches!(self, Self::ResumePoint(_) | Self::End)
+    }
+
     /// Returns the base of APPE.
     pub(super) fn at_end(target: &UploadTarget) -> Result<Self, CommandResult> {
         match ResumePoint::at_end(target) {
@@ -115,6 +122,7 @@ impl Upload {
     ) -> Result<(), Error> {
         if matches!(base, UploadBase::Nothing) {
             self.target.end_interrupted(None).await?;
+            self.target.note_replacement(self.replaced).await;
         }
         let ReceivedFile { stored, broken } = if self.converts_line_ends {
             Box::pin(self.receive(&mut AsciiSource::new(&mut *data), &base)).await?
@@ -238,7 +246,7 @@ impl Upload {
             },
         };
         // The size of converted content does not tell the client where to continue.
-        if self.converts_line_ends || !self.target.can_resume(replaced) {
+        if self.converts_line_ends || !self.target.can_resume(replaced) || !self.turn.is_newest() {
             return false;
         }
         let kept = self.target.keep(received, replaced, continued, None).await;

@@ -90,6 +90,7 @@ impl Session {
         }
         let mut upload = Upload::new(target, mode);
         upload.make_room(None).await?;
+        upload.note_replacement().await;
         Ok(upload)
     }
 

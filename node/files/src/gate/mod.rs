@@ -67,6 +67,7 @@ use crate::limits::{
 };
 use crate::links::ShareVisits;
 use crate::locks::LockTable;
+use crate::newest_uploads::NewestUploads;
 use crate::prepared::KeptDownloads;
 use crate::reservations::Reservations;
 use crate::senders::Senders;
@@ -86,6 +87,7 @@ pub struct SharedGate {
     pub(crate) downloads: Arc<KeptDownloads>,
     pub(crate) visits: Arc<ShareVisits>,
     pub(crate) running_keys: Arc<RunningKeys>,
+    pub(crate) newest_uploads: Arc<NewestUploads>,
 }
 
 impl SharedGate {
@@ -105,6 +107,7 @@ impl SharedGate {
             downloads: Arc::default(),
             visits: Arc::default(),
             running_keys: Arc::default(),
+            newest_uploads: Arc::default(),
         }
     }
 

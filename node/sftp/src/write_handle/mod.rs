@@ -12,7 +12,7 @@ use std::time::Instant;
 use filegrid_auth::session_log::Operation;
 use filegrid_base::clock;
 use filegrid_base::error::{Error, QuotaRefusal};
-use filegrid_files::{ContinuedUpload, UploadRoom, UploadTarget, log_unless_kept};
+use filegrid_files::{ContinuedUpload, UploadRoom, UploadTarget, UploadTurn, log_unless_kept};
 use filegrid_tree::{Command, FileContent, Precondition, Row, TreeError, TreePath};
 
 use super::attributes::AttrChanges;
@@ -41,6 +41,7 @@ pub(super) struct Upload {
     /// Number by which further handles name the file; 0 if there are none.
     pub(super) number: u64,
     target: UploadTarget,
+    turn: UploadTurn,
     mode: WriteMode,
     /// Content of the file; `None` before the first operation on it.
     writer: Option<FileWriter>,
@@ -69,6 +70,7 @@ impl Upload {
     pub(super) fn new(target: UploadTarget, mode: WriteMode) -> Self {
         Self {
             number: 0,
+            turn: target.take_turn(),
             target,
             mode,
             writer: None,
@@ -89,6 +91,13 @@ impl Upload {
     pub(super) async fn make_room(&mut self, announced: Option<u64>) -> Result<(), Error> {
         self.room = Some(self.target.make_room(announced).await?);
         Ok(())
+    }
+
+    /// Stores the note of a replacement if the upload truncates a file, see [`UploadTarget::note_replacement`].
+    pub(super) async fn note_replacement(&self) {
+        if self.mode.truncates {
+            self.target.note_replacement(self.mode.version).await;
+        }
     }
 
     fn room(&mut self) -> Result<&mut UploadRoom, Error> {
@@ -196,6 +205,10 @@ impl Upload {
     ) -> Result<(), Error> {
         self.check_not_refused()?;
         let at = at.map_or_else(|| self.size(), Ok)?;
+        // A client that resumes an upload begins with a write at the end of the file.
+        if self.writer.is_none() && !self.mode.truncates && at > 0 && at == self.size()? {
+            self.target.check_not_replacing()?;
+        }
         let end = at.saturating_add(data.len() as u64);
         let checked = self.room().and_then(|room| room.reserve(end));
         if let Err(Error::QuotaExceeded(reason)) = &checked {
@@ -373,7 +386,7 @@ impl Upload {
     /// Detaches this upload from the continued one if that has ended meanwhile, and returns true if so.
     ///
     /// Resumable uploads end when they are too old, when newer ones need their place, or when another session replaces
-    /// them. The session that a client has left behind does so when the node notices its end.
+    /// them. A dropped session may still be storing its bytes when its client has already opened the file again.
     async fn detach_if_ended(&mut self, writer: &mut FileWriter) -> Result<bool, Error> {
         let kept = self.target.interrupted()?.map(|upload| upload.id);
         if self.continued.is_none_or(|own| Some(own.id) == kept) {
@@ -500,12 +513,6 @@ impl Upload {
         Ok(is_kept.then_some(content))
     }
 
-    /// Returns true if another session has continued this upload, or has synced bytes at its path.
-    fn is_superseded(&self) -> bool {
-        let kept = self.target.interrupted().ok().flatten();
-        kept.is_some_and(|kept| self.continued.map_or(kept.is_synced(), |own| own.id != kept.id))
-    }
-
     /// Ends the upload without publishing it. Keeps the received bytes if the account can resume it.
     pub(super) async fn abort(mut self) {
         let Some(mut writer) = self.writer.take() else {
@@ -513,7 +520,7 @@ impl Upload {
         };
         let aborted = writer.abort().await;
         let is_useful = !self.is_removed && writer.is_changed() && writer.size() > 0 && writer.is_beginning();
-        if aborted.is_ok() && is_useful && self.target.can_resume(self.base()) && !self.is_superseded() {
+        if aborted.is_ok() && is_useful && self.target.can_resume(self.base()) && self.turn.is_newest() {
             let kept = self.keep(&mut writer, None).await;
             log_unless_kept(&self.target.path, kept.map(|content| content.is_some()));
         }

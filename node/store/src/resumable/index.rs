@@ -391,12 +391,14 @@ impl ResumableIndex {
     /// Returns the uploads that must end, oldest first, to make room for `bytes` under a key.
     ///
     /// Returns `None` if there is no room. An account and an association make room among their own uploads, so
-    /// that nobody displaces those of others.
+    /// that nobody displaces those of others. Empty uploads, which are notes of running replacements, have the same
+    /// limits apart from the rest: many clients may replace files at once, and must displace no received bytes.
     pub(crate) fn find_evictions(&self, owner: &UploadOwner, key: &[u8], bytes: u64) -> Option<Vec<Vec<u8>>> {
         // An upload that is about to end must not be ended again: a new one may have its name by then.
         let stays =
             |(other, known): &(&Vec<u8>, &IndexEntry)| *other != key && !self.ending.contains(&known.id);
-        let mut others: Vec<_> = self.known.iter().filter(stays).collect();
+        let is_alike = |(_, known): &(&Vec<u8>, &IndexEntry)| (known.bytes == 0) == (bytes == 0);
+        let mut others: Vec<_> = self.known.iter().filter(stays).filter(is_alike).collect();
         others.sort_by_key(|(_, known)| known.kept_at);
         let is_association = |known: &IndexEntry| known.association == owner.0;
         let is_account =
