@@ -436,7 +436,7 @@ fn alarms_of_groups(groups: &[GroupHealth]) -> Vec<Alarm> {
         let first = faulty.next()?.id;
         Some(match faulty.count() {
             0 => format!("the group {first:016x} {fault}"),
-            more => format!("the group {first:016x} {fault}, like {more} more"),
+            more => format!("the group {first:016x} {fault}; further such groups: {more}"),
         })
     };
     let alarms = [

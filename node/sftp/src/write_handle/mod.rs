@@ -93,7 +93,7 @@ impl Upload {
         Ok(())
     }
 
-    /// Stores the note of a replacement if the upload truncates a file, see [`UploadTarget::note_replacement`].
+    /// Calls [`UploadTarget::note_replacement`] if the upload truncates its file.
     pub(super) async fn note_replacement(&self) {
         if self.mode.truncates {
             self.target.note_replacement(self.mode.version).await;
