@@ -105,7 +105,7 @@ fn what_is_kept_is_cut_continued_or_dropped() {
         ftp.upload("APPE f", &bytes[length / 2..]);
         assert!(server.get("/f").body == bytes, "{length}");
         // No resumable upload is kept for an existing file, since `SIZE` must return the size of that file.
-        for line in ["STOR f", "APPE f"] {
+        for line in ["APPE f", "STOR f"] {
             broken(&mut ftp, line, b"other");
             assert_eq!(size(&mut ftp, "f"), length);
             assert!(server.get("/f").body == bytes, "{length}");

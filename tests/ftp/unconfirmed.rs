@@ -91,9 +91,9 @@ fn repeated_unconfirmed_uploads_leave_the_old_file_and_raise_an_alarm() {
         status.text().contains("FilegridUploadsUnconfirmed")
     };
     for (number, line, offset, kept) in [
-        (1, "STOR report", 0, "new bytes"),
-        (2, "STOR report", 2, "gonew bytes"),
-        (3, "APPE report", 0, "new bytes"),
+        (1, "STOR report", 2, "gonew bytes"),
+        (2, "APPE report", 0, "new bytes"),
+        (3, "STOR report", 0, "new bytes"),
     ] {
         assert!(!has_alarm());
         let mut ftp = Ftp::login(&server);
