@@ -65,6 +65,8 @@ fn over_a_file_that_is_there_nothing_is_kept() {
         10,
         "must be the size of the existing file"
     );
+    account(&server, "joe", "/", "RW");
+    let mut sftp = Sftp::start_as(&server, "joe");
     let open = sftp.open("/f", WRITE);
     assert_eq!(sftp.write(&open, 2, b"xy"), OK);
     assert_eq!(sftp.close(&open), OK);
@@ -240,16 +242,16 @@ fn a_broken_replacement_is_not_resumed_behind_the_old_bytes() {
     server.kill_and_restart();
     let resume = |sftp: &mut Sftp| {
         let size = sftp.stat("/export").unwrap().0;
-        let open = sftp.open("/export", WRITE | CREATE);
-        [sftp.write(&open, size, b"!"), sftp.close(&open)]
+        let open = sftp.try_open("/export", WRITE | CREATE)?;
+        Ok([sftp.write(&open, size, b"!"), sftp.close(&open)])
     };
     let mut sftp = Sftp::start(&server);
-    assert_eq!(resume(&mut sftp), [FAILURE; 2]);
+    assert_eq!(resume(&mut sftp), Err(FAILURE));
     assert_eq!(server.get("/export").text(), "monday");
     sftp.put("/export", b"tuesday");
-    assert_eq!(resume(&mut sftp), [OK; 2]);
+    assert_eq!(resume(&mut sftp), Ok([OK; 2]));
     sftp.open("/export", PUT);
-    assert_eq!(resume(&mut Sftp::start_as(&server, "joe")), [OK; 2]);
+    assert_eq!(resume(&mut Sftp::start_as(&server, "joe")), Ok([OK; 2]));
     assert_eq!(server.get("/export").text(), "tuesday!!");
 }
 

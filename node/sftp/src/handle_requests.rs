@@ -87,6 +87,9 @@ impl Session {
         };
         if mode.truncates {
             target.end_interrupted(None).await?;
+        } else {
+            // No later request tells a resuming client apart: lftp goes on at any offset, or only sets the size.
+            target.check_not_replacing()?;
         }
         let mut upload = Upload::new(target, mode);
         upload.make_room(None).await?;

@@ -205,10 +205,6 @@ impl Upload {
     ) -> Result<(), Error> {
         self.check_not_refused()?;
         let at = at.map_or_else(|| self.size(), Ok)?;
-        // A client that resumes an upload begins with a write at the end of the file.
-        if self.writer.is_none() && !self.mode.truncates && at > 0 && at == self.size()? {
-            self.target.check_not_replacing()?;
-        }
         let end = at.saturating_add(data.len() as u64);
         let checked = self.room().and_then(|room| room.reserve(end));
         if let Err(Error::QuotaExceeded(reason)) = &checked {
