@@ -1,11 +1,11 @@
 # Cluster on one host for trials, for Docker Compose: three members, and two nodes with a copy of each file on both.
 # The first member creates the secret that all containers share.
 #
-#     docker load -i dist/filegrid-0.6.0-image-amd64.tar
+#     docker load -i dist/filegrid-0.7.0-dev-image-amd64.tar
 #     docker compose -f packaging/compose-cluster.yaml up -d
 #     docker compose -f packaging/compose-cluster.yaml exec node-1 filegridctl node list
 x-common: &common
-  image: filegrid:0.6.0
+  image: filegrid:0.7.0-dev
   restart: unless-stopped
   # A node waits up to drain_s for a gap, as long for running transfers, and 20 seconds to pass on its primaries.
   stop_grace_period: 90s

@@ -1,11 +1,11 @@
 # Server for other machines, for Docker Compose: change the name and the e-mail address.
 #
-#     docker load -i dist/filegrid-0.6.0-image-amd64.tar
+#     docker load -i dist/filegrid-0.7.0-dev-image-amd64.tar
 #     docker compose -f packaging/compose.yaml up -d
 #     docker compose -f packaging/compose.yaml exec filegrid filegridctl account create anna --access RW
 services:
   filegrid:
-    image: filegrid:0.6.0
+    image: filegrid:0.7.0-dev
     restart: unless-stopped
     # Longer than drain_s, so that transfers can finish.
     stop_grace_period: 60s

@@ -51,7 +51,7 @@ spec:
           labelSelector: { matchLabels: { app: filegrid-meta } }
       containers:
         - name: filegrid-meta
-          image: filegrid:0.6.0
+          image: filegrid:0.7.0-dev
           command: [/usr/bin/filegrid-meta]
           env:
             - name: FILEGRID_META_ID
@@ -131,7 +131,7 @@ spec:
       terminationGracePeriodSeconds: 150
       containers:
         - name: filegrid
-          image: filegrid:0.6.0
+          image: filegrid:0.7.0-dev
           env:
             - name: POD
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
