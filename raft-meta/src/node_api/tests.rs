@@ -458,7 +458,7 @@ async fn a_member_that_is_catching_up_streams_no_older_registry() {
     let store = world.serving.nodes().store();
     // Raft applies old entries like this, before a leader has confirmed that the member is up to date.
     let replay = async {
-        for number in 1.. {
+        for number in 1..=u128::MAX {
             let create = StoreCommand::Registry(registry::RegistryCommand::CreateAssociation {
                 key: AssociationId::from_u128(number),
                 name: String::new(),
