@@ -265,6 +265,8 @@ fn an_account_that_has_only_logged_in_stays_enabled() {
     );
     let own = login.json()["token"].take();
     let created = node.json(own.as_str().unwrap(), "/me/passwords", &json!({"name": "laptop"}));
+    // The registry drops its audit entries after ten seconds. The round of that change must not pass for the login's.
+    pause(13);
     poll(|| get(node, "/ftpaccounts/id/1")["lastLoginAt"].is_i64());
     wait_until_saved(node);
 
