@@ -4,11 +4,6 @@
 //!
 //! Over SFTP, only a write at the end of an interrupted upload resumes it, unless `fsync` has confirmed that upload.
 //! SFTP does not say why a client opens a file, and any other rule could publish half a file.
-//!
-//! An upload that replaces a file leaves no part, so a client that resumes it is told the size of the old file, and
-//! would send its rest behind the old bytes. Therefore such an upload begins by storing a *note*: an empty resumable
-//! upload, which outlasts a kill and a failover. The note ends with the next version of the file, and until then the
-//! account cannot continue the file.
 
 use std::fmt::Display;
 use std::sync::Weak;
@@ -20,7 +15,7 @@ use filegrid_store::{InlineBlob, OpenFile, ResumableCommand, ResumableOp, Resuma
 use filegrid_tree::{Command, FileContent, Id, NewFile, Precondition, Row, TreeError, TreePath, lookup};
 
 use crate::gate::OwnChange;
-use crate::{CommitError, UploadRoom, UserFiles, content_of_extents};
+use crate::{CommitError, UploadRoom, UserFiles};
 
 /// Path that an account uploads to, with the account's resumable upload there.
 #[derive(Clone)]
@@ -140,37 +135,6 @@ impl UploadTarget {
                 .await?;
         }
         Ok(is_kept)
-    }
-
-    /// Stores the note that the account has begun to replace the file with a version.
-    ///
-    /// The upload goes on without the note if there is no room for it, or if the file has changed meanwhile.
-    pub async fn note_replacement(&self, version: Option<u64>) {
-        if self.keeps_interrupted && version.is_some() {
-            let empty = NewContent {
-                content: content_of_extents(Vec::new()),
-                inline_blobs: Vec::new(),
-            };
-            // The rare case must not enlarge the future of each upload.
-            log_unless_kept(&self.path, Box::pin(self.keep(empty, version, None, None)).await);
-        }
-    }
-
-    /// Refuses to continue the file while the account has an unfinished upload that replaces it.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::Conflict`], or the tree cannot be read.
-    pub fn check_not_replacing(&self) -> Result<(), Error> {
-        let base = self.interrupted()?.and_then(|upload| upload.base);
-        if base.is_some() && base == self.version()? {
-            return Err(Error::Conflict(
-                "cannot continue the file: an upload that replaces it has not finished, so it still has its old \
-                 content; upload the whole file again"
-                    .to_owned(),
-            ));
-        }
-        Ok(())
     }
 
     /// Returns the version of the file at the path.

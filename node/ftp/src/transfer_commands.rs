@@ -147,9 +147,6 @@ impl Session {
         if matches!(base, UploadBase::Nothing) {
             target.files.discard_leftover(&target.path).await?;
         }
-        if base.continues() {
-            target.check_not_replacing()?;
-        }
         let converts_line_ends = self.converts_line_ends();
         if converts_line_ends && base.is_resumed() {
             return Err(cannot_resume_text());
@@ -157,7 +154,7 @@ impl Session {
         let upload = Upload {
             replaced: target.files.check_target(&target.path)?,
             room: target.make_room(announced).await?,
-            turn: target.take_turn(),
+            turn: target.begin(base.start()).await?,
             target,
             converts_line_ends,
             unconfirmed_reply: None,

@@ -6,7 +6,7 @@ use filegrid_base::error::Error;
 use filegrid_base::metrics;
 use filegrid_files::{
     CommitError, ContinuedUpload, NewContent, OpenFile, ReceivedFile, SharedContent, Source, UploadRoom,
-    UploadTarget, UploadTurn, log_unless_kept,
+    UploadStart, UploadTarget, UploadTurn, log_unless_kept,
 };
 use filegrid_tree::{Precondition, TreeError, TreePath};
 
@@ -90,9 +90,13 @@ impl UploadBase {
         matches!(self, Self::ResumePoint(point) if point.continued.is_some())
     }
 
-    /// Returns true if the data of the client follows bytes that the node has.
-    pub(super) fn continues(&self) -> bool {
-        matches!(self, Self::ResumePoint(_) | Self::End)
+    /// Returns what the upload does with the bytes at its path.
+    pub(super) fn start(&self) -> UploadStart {
+        match self {
+            Self::Nothing => UploadStart::Replace,
+            // STOU has chosen a name without a file, and must leave what arrives there meanwhile.
+            Self::NewName | Self::ResumePoint(_) | Self::End => UploadStart::Continue,
+        }
     }
 
     /// Returns the base of APPE.
@@ -120,10 +124,6 @@ impl Upload {
         base: UploadBase,
         abort: &Abort,
     ) -> Result<(), Error> {
-        if matches!(base, UploadBase::Nothing) {
-            self.target.end_interrupted(None).await?;
-            self.target.note_replacement(self.replaced).await;
-        }
         let ReceivedFile { stored, broken } = if self.converts_line_ends {
             Box::pin(self.receive(&mut AsciiSource::new(&mut *data), &base)).await?
         } else {

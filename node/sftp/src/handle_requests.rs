@@ -85,16 +85,8 @@ impl Session {
             is_exclusive: flags.is_exclusive(),
             appends: flags.appends(),
         };
-        if mode.truncates {
-            target.end_interrupted(None).await?;
-        } else {
-            // No later request tells a resuming client apart: lftp goes on at any offset, or only sets the size.
-            target.check_not_replacing()?;
-        }
-        let mut upload = Upload::new(target, mode);
-        upload.make_room(None).await?;
-        upload.note_replacement().await;
-        Ok(upload)
+        let room = target.make_room(None).await?;
+        Ok(Upload::begin(target, mode, Some(room)).await?)
     }
 
     /// Returns the target of an upload to a path.

@@ -263,7 +263,8 @@ impl Session {
         self.later.wait_for(&path).await;
         let row = self.files.row(&path)?;
         if changes.size.is_some() {
-            return self.resize(id, path, changes).await;
+            let empties = changes.size == Some(0) && matches!(&row, Some(Row::File(row)) if row.size > 0);
+            return self.resize(id, path, changes, empties).await;
         }
         self.set_time(id, path, row.and(changes.mtime_ms())).await
     }
@@ -280,16 +281,22 @@ impl Session {
         self.change(id, vec![path], change).await
     }
 
-    /// Truncates or extends a file, which creates a new version of it.
-    async fn resize(&mut self, id: u32, path: TreePath, changes: AttrChanges) -> RequestResult {
+    /// Truncates or extends a file, which creates a new version of it. Emptying a file replaces it.
+    async fn resize(
+        &mut self,
+        id: u32,
+        path: TreePath,
+        changes: AttrChanges,
+        empties: bool,
+    ) -> RequestResult {
         let mode = WriteMode {
             version: self.files.check_target(&path)?,
-            truncates: false,
+            truncates: empties,
             creates: true,
             is_exclusive: false,
             appends: false,
         };
-        let mut upload = Upload::new(self.upload_target(path.clone()), mode);
+        let mut upload = Upload::begin(self.upload_target(path.clone()), mode, None).await?;
         upload.set_attrs(changes)?;
         let flow = Arc::clone(&self.flow);
         let published = async move { upload.close(|| flow.is_cut()).await };

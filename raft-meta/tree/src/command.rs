@@ -3,7 +3,7 @@
 use crate::{DirId, DirRow, Extent, Fields, HeldFate, PropertyChange, Protocol, RemoteContent, TreePath};
 
 /// Content of a new version of a file.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FileContent {
     /// Extents in the order of the file.
     pub extents: Vec<Extent>,

@@ -67,10 +67,10 @@ use crate::limits::{
 };
 use crate::links::ShareVisits;
 use crate::locks::LockTable;
-use crate::newest_uploads::NewestUploads;
 use crate::prepared::KeptDownloads;
 use crate::reservations::Reservations;
 use crate::senders::Senders;
+use crate::upload_start::NewestUploads;
 
 /// State that the gates of all shards share.
 #[derive(Clone)]

@@ -124,12 +124,13 @@ async fn take(
         appends: false,
     };
     let target = session.upload_target(path);
-    target.end_interrupted(None).await.map_err(Error::from)?;
-    let mut upload = Upload::new(target, mode);
-    if let Err(error) = upload.make_room(Some(size)).await {
-        session.note_refusal("upload", upload.path(), &error);
-        return pipe.refuse(error);
-    }
+    let mut upload = match target.make_room(Some(size)).await {
+        Ok(room) => Upload::begin(target, mode, Some(room)).await?,
+        Err(error) => {
+            session.note_refusal("upload", &target.path, &error);
+            return pipe.refuse(error);
+        }
+    };
     session.show(Some(&upload.operation()));
     upload.set_attrs(AttrChanges { size: None, mtime })?;
     pipe.well();

@@ -12,7 +12,7 @@ use std::time::Instant;
 use filegrid_auth::session_log::Operation;
 use filegrid_base::clock;
 use filegrid_base::error::{Error, QuotaRefusal};
-use filegrid_files::{ContinuedUpload, UploadRoom, UploadTarget, UploadTurn, log_unless_kept};
+use filegrid_files::{ContinuedUpload, UploadRoom, UploadStart, UploadTarget, UploadTurn, log_unless_kept};
 use filegrid_tree::{Command, FileContent, Precondition, Row, TreeError, TreePath};
 
 use super::attributes::AttrChanges;
@@ -67,37 +67,35 @@ pub(super) struct Upload {
 }
 
 impl Upload {
-    pub(super) fn new(target: UploadTarget, mode: WriteMode) -> Self {
-        Self {
+    /// Opens the file. Without `room`, the first change takes the room that the quota has then.
+    pub(super) async fn begin(
+        target: UploadTarget,
+        mode: WriteMode,
+        room: Option<UploadRoom>,
+    ) -> Result<Self, Error> {
+        // No later request tells a resuming client apart: lftp goes on at any offset, or only sets the size.
+        let start = if mode.truncates {
+            UploadStart::Replace
+        } else {
+            UploadStart::Continue
+        };
+        Ok(Self {
             number: 0,
-            turn: target.take_turn(),
+            turn: target.begin(start).await?,
             target,
             mode,
             writer: None,
             continued: None,
             is_detached: false,
             token: Arc::default(),
-            room: None,
+            room,
             refusal: None,
             has_lost_write: false,
             is_removed: false,
             mtime: None,
             written: 0,
             started: clock::monotonic(),
-        }
-    }
-
-    /// Takes the room for the file. Refuses one with `announced` bytes, or any, that does not fit.
-    pub(super) async fn make_room(&mut self, announced: Option<u64>) -> Result<(), Error> {
-        self.room = Some(self.target.make_room(announced).await?);
-        Ok(())
-    }
-
-    /// Calls [`UploadTarget::note_replacement`] if the upload truncates its file.
-    pub(super) async fn note_replacement(&self) {
-        if self.mode.truncates {
-            self.target.note_replacement(self.mode.version).await;
-        }
+        })
     }
 
     fn room(&mut self) -> Result<&mut UploadRoom, Error> {

@@ -32,7 +32,7 @@ pub(super) struct ChangePins {
     pub _large: PinSet,
     /// Directory with copies that the change adds or publishes.
     pub _copy: Option<Rc<CopyPin>>,
-    /// Ends of the upload whose content the change takes over, and of its parts.
+    /// Ends of the upload whose content the change takes over, and of its parts; or the empty upload that it leaves.
     pub published: Vec<ResumableChange>,
 }
 

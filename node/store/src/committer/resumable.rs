@@ -19,7 +19,7 @@ use super::{Committer, InlineBlob, Submission};
 use crate::StoreError;
 use crate::log::{NewRecord, RecordKind, WritePriority};
 use crate::pins::PinSet;
-use crate::resumable::{self, ResumableChange, ResumableUpload, UploadOwner};
+use crate::resumable::{self, IndexEntry, ResumableChange, ResumableUpload, UploadOwner};
 
 /// Check of the keys of uploads that are about to end.
 type KeysCheck<'a> = dyn Fn(&[Vec<u8>]) -> Result<(), StoreError> + 'a;
@@ -203,8 +203,8 @@ impl Committer {
 
     /// Ends the uploads that no session has open, and that nobody will continue.
     ///
-    /// These are the uploads of accounts for which `is_deleted` returns true, those that were interrupted by
-    /// `oldest_ms`, and synced changes of existing files.
+    /// These are the uploads of accounts for which `is_deleted` returns true, and those that were interrupted by
+    /// `oldest_ms`. Synced replacements of files go to the bin at once, and leave their note.
     ///
     /// # Errors
     ///
@@ -225,13 +225,17 @@ impl Committer {
         }
         for (key, id) in abandoned {
             // A client may have begun another upload under that key meanwhile.
-            if self
+            let is_same = |known: &&IndexEntry| known.id == id && self.owns(known.association);
+            let is_synced = self
                 .resumable_uploads
                 .borrow()
                 .get(&key)
-                .is_some_and(|known| known.id == id)
-            {
-                self.end(vec![key]).await?;
+                .filter(is_same)
+                .map(|known| known.is_synced);
+            match is_synced {
+                Some(true) => self.rescue(&key).await?,
+                Some(false) => self.end(vec![key]).await?,
+                None => {}
             }
         }
         // Their association may be gone too, and must not get a bin again.
@@ -316,7 +320,7 @@ impl Committer {
         Ok(key)
     }
 
-    fn new_upload(
+    pub(super) fn new_upload(
         &self,
         association: AssociationId,
         protocol: Protocol,

@@ -147,8 +147,21 @@ impl Committer {
         })?;
         let record = report(key, upload, &mark);
         let end = put_activities(&mut transaction, &self.event_state.borrow(), association, &record)?;
+        // A replacement leaves its note, without which a client could resume behind the old bytes.
+        let rest = match upload.base {
+            Some(_) => {
+                let note = self.new_upload(
+                    association,
+                    upload.row.protocol,
+                    upload.base,
+                    FileContent::default(),
+                )?;
+                ResumableChange::Kept(key.to_vec(), note)
+            }
+            None => ResumableChange::Ended(key.to_vec()),
+        };
         let mut pins = ChangePins {
-            published: vec![ResumableChange::Ended(key.to_vec())],
+            published: vec![rest],
             ..ChangePins::default()
         };
         let rows = transaction.into_rows();

@@ -12,7 +12,7 @@ use super::{
 use crate::StoreError;
 use crate::limits::{
     RESUMABLE_ACCOUNT_MAX_BYTES, RESUMABLE_ACCOUNT_MAX_COUNT, RESUMABLE_ASSOCIATION_PART,
-    RESUMABLE_MAX_BYTES, RESUMABLE_MAX_COUNT,
+    RESUMABLE_MAX_BYTES, RESUMABLE_MAX_COUNT, RESUMABLE_NOTES_FACTOR,
 };
 use crate::moves::owned_rows::invalid_upload;
 use crate::usage::{UploadGroup, UploadTotals};
@@ -391,9 +391,16 @@ impl ResumableIndex {
     /// Returns the uploads that must end, oldest first, to make room for `bytes` under a key.
     ///
     /// Returns `None` if there is no room. An account and an association make room among their own uploads, so
-    /// that nobody displaces those of others. Empty uploads, which are notes of running replacements, have the same
+    /// that nobody displaces those of others. Empty uploads, which are notes of running replacements, have higher
     /// limits apart from the rest: many clients may replace files at once, and must displace no received bytes.
     pub(crate) fn find_evictions(&self, owner: &UploadOwner, key: &[u8], bytes: u64) -> Option<Vec<Vec<u8>>> {
+        let factor = if bytes == 0 { RESUMABLE_NOTES_FACTOR } else { 1 };
+        let of_account = (RESUMABLE_ACCOUNT_MAX_COUNT * factor, RESUMABLE_ACCOUNT_MAX_BYTES);
+        let max_count = RESUMABLE_MAX_COUNT * factor;
+        // Each replacement asks, and must not pay for a search.
+        if bytes == 0 && self.known.len() < of_account.0 {
+            return Some(Vec::new());
+        }
         // An upload that is about to end must not be ended again: a new one may have its name by then.
         let stays =
             |(other, known): &(&Vec<u8>, &IndexEntry)| *other != key && !self.ending.contains(&known.id);
@@ -403,11 +410,7 @@ impl ResumableIndex {
         let is_association = |known: &IndexEntry| known.association == owner.0;
         let is_account =
             |other: &[u8], known: &IndexEntry| is_association(known) && account(other) == Some(owner.1);
-        let of_account = (RESUMABLE_ACCOUNT_MAX_COUNT, RESUMABLE_ACCOUNT_MAX_BYTES);
-        let of_association = (
-            RESUMABLE_MAX_COUNT / RESUMABLE_ASSOCIATION_PART,
-            RESUMABLE_MAX_BYTES,
-        );
+        let of_association = (max_count / RESUMABLE_ASSOCIATION_PART, RESUMABLE_MAX_BYTES);
         let mut evicted = Vec::new();
         make_room(&mut others, &mut evicted, bytes, of_account, &is_account);
         make_room(&mut others, &mut evicted, bytes, of_association, &|_, known| {
@@ -415,7 +418,7 @@ impl ResumableIndex {
         });
         let left: u64 = others.iter().map(|(_, known)| known.bytes).sum();
         let fits = bytes <= RESUMABLE_ACCOUNT_MAX_BYTES
-            && others.len() < RESUMABLE_MAX_COUNT
+            && others.len() < max_count
             && left.saturating_add(bytes) <= RESUMABLE_MAX_BYTES;
         fits.then_some(evicted)
     }
@@ -518,6 +521,22 @@ mod tests {
         let evicted = uploads.find_evictions(&(KEY, 1), &new, bytes - 10).unwrap();
         assert_eq!(evicted.len() as u64, max - 1, "one upload of 10 bytes must stay");
         assert_eq!(uploads.find_evictions(&(KEY, 1), &new, bytes + 1), None);
+    }
+
+    #[test]
+    fn notes_displace_only_notes_at_their_own_limit() {
+        let mut uploads = ResumableIndex::default();
+        add(&mut uploads, 1, 0, 10);
+        let max = (RESUMABLE_ACCOUNT_MAX_COUNT * RESUMABLE_NOTES_FACTOR) as u64;
+        let notes: Vec<_> = (1..max).map(|number| add(&mut uploads, 1, number, 0)).collect();
+        let new = key(DIRECTORY, "new", 1);
+        assert_eq!(uploads.find_evictions(&(KEY, 1), &new, 0), Some(vec![]));
+        add(&mut uploads, 1, max, 0);
+        assert_eq!(
+            uploads.find_evictions(&(KEY, 1), &new, 0),
+            Some(notes[..1].to_vec())
+        );
+        assert_eq!(uploads.find_evictions(&(KEY, 1), &new, 10), Some(vec![]));
     }
 
     #[test]

@@ -33,7 +33,7 @@ pub use self::lookup::{OpenUpload, UploadState};
 pub use self::upload_lock::{UploadLock, UploadLocks};
 pub use self::upload_resource::{PublishedUpload, UploadInfo, UploadResource};
 
-pub(super) use self::index::{ResumableIndex, UploadOwner};
+pub(super) use self::index::{IndexEntry, ResumableIndex, UploadOwner};
 pub(super) use self::upload_resource::{published_key, published_keys, resource_key};
 
 use super::usage::UploadGroup;
