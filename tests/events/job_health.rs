@@ -49,7 +49,11 @@ fn a_stuck_flow_is_reported_once_and_only_to_those_whom_it_concerns() {
     assert_eq!(get(&server, &server.token, "/jobs")["items"][0]["health"], health);
     let ask = |target| server.ask_admin(server.operator_token(), "GET", target, &Value::Null);
     assert_eq!(ask("/admin/jobs").json()["items"][0]["health"], health);
-    assert!(ask("/admin/status").text().contains("FilegridJobsStuck"));
+    let status = ask("/admin/status").text();
+    assert!(
+        status.contains("FilegridJobsStuck") && status.contains("\"countsJobs\":true"),
+        "{status}"
+    );
     let status = String::from_utf8(run(server.operator_command().arg("status")).stdout).unwrap();
     assert_eq!(status.matches("\n- ").count(), 1, "{status}");
     let listed = run(server.operator_command().arg("jobs"));

@@ -11,14 +11,6 @@ use crate::protection::BackupsInfo;
 
 /// Problems that the text lists, so that it fits a screen. `--json` has all.
 const SHOWN_MAX_COUNT: usize = 8;
-/// Beginnings of the names of alarms that only count what the list of jobs names.
-const JOB_ALARMS: [&str; 5] = [
-    "FilegridJobs",
-    "FilegridFlow",
-    "FilegridMirrorDeletes",
-    "FilegridMirrorConflicts",
-    "FilegridBucketFilesLost",
-];
 
 #[derive(Deserialize)]
 struct Nodes {
@@ -42,9 +34,11 @@ struct Node {
 }
 
 #[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
 struct Alarm {
-    name: String,
     text: String,
+    #[serde(default)]
+    counts_jobs: bool,
     #[serde(default)]
     remedy: String,
 }
@@ -103,9 +97,7 @@ impl Node {
             return vec![format!("node {} does not reply; start it", self.node)];
         }
         let describe = |alarm: &Alarm| format!("node {}: {}; {}", self.node, alarm.text, alarm.remedy);
-        let is_listed = |alarm: &Alarm| {
-            !jobs.items.is_empty() && JOB_ALARMS.iter().any(|name| alarm.name.starts_with(name))
-        };
+        let is_listed = |alarm: &Alarm| !jobs.items.is_empty() && alarm.counts_jobs;
         self.alarms
             .iter()
             .filter(|alarm| !is_listed(alarm))

@@ -28,9 +28,18 @@ const TREND_MS: i64 = 6 * HOUR_MS;
 const ANSWERS_MIN_COUNT: u64 = 20;
 /// Unconfirmed uploads in a day from which a device is a likelier cause than a killed client.
 const UNCONFIRMED_MIN_COUNT: u64 = 3;
+/// Beginnings of the names of alarms that only count what the list of jobs names.
+const JOB_ALARMS: [&str; 5] = [
+    "FilegridJobs",
+    "FilegridFlow",
+    "FilegridMirrorDeletes",
+    "FilegridMirrorConflicts",
+    "FilegridBucketFilesLost",
+];
 
 /// Problem that a person should look at.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct Alarm {
     name: String,
     severity: String,
@@ -41,6 +50,9 @@ pub struct Alarm {
     /// What a person should do.
     #[serde(default)]
     remedy: String,
+    /// True if the list of jobs names each problem that it counts.
+    #[serde(default)]
+    counts_jobs: bool,
     /// Names of some of the associations that it concerns.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub associations: Vec<String>,
@@ -152,6 +164,7 @@ impl Alarm {
             text: text.into(),
             since: None,
             remedy: super::remedies::remedy_for(name).to_owned(),
+            counts_jobs: JOB_ALARMS.iter().any(|start| name.starts_with(start)),
             associations: Vec::new(),
         }
     }

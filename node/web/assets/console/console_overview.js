@@ -28,8 +28,6 @@ const PAGES_MAX_COUNT = 10;
 /** Part of a quota from which it needs attention. */
 const NEARLY_FULL = 0.9;
 const LISTS = ["associations", "sessions", "failures", "lost", "jobs"];
-/** Alarms that only count what the list of jobs names. */
-const JOB_ALARMS = /^Filegrid(Jobs|Flow|MirrorDeletes|MirrorConflicts|BucketFilesLost)/;
 
 /** @param {{usage: any, maxBytes: number | null, maxFiles: number | null}} association */
 function isNearlyFull({ usage, maxBytes, maxFiles }) {
@@ -171,7 +169,7 @@ export function overviewView(opener) {
       const cluster = await readCluster();
       const nodes = await withMembers(cluster.items);
       const alarmsOf = (/** @type {(typeof nodes)[number]} */ node) =>
-        troublesOf({ ...node, alarms: node.alarms.filter(({ name }) => !JOB_ALARMS.test(name)) }, nodeName(node.node));
+        troublesOf({ ...node, alarms: node.alarms.filter(({ countsJobs }) => !countsJobs) }, nodeName(node.node));
       verdict = verdictOf(cluster);
       const warned = nodes.length > 0 ? nodes.flatMap(catchUpsOf) : [/** @type {Warning} */ (["warn", t("noNodes")])];
       found.nodes = { warnings: warned, troubles: withGroupAlarmsOnce(nodes).flatMap(alarmsOf) };

@@ -9,7 +9,7 @@ import { visibleName } from "/web/format.js";
  * @typedef {{name: string, expiresAt: number}} Certificate
  * @typedef {{group: string, role: string, progress: string | null, remarks?: string[]}} Replica
  * @typedef {{name: string, severity: string, text: string, since?: number | null, remedy?: string,
- *   associations?: string[]}} Alarm
+ *   countsJobs?: boolean, associations?: string[]}} Alarm
  * @typedef {{id: number, address: string, isReachable: boolean}} Voter Member of the metadata cluster.
  * @typedef {{items: Status[], members: Voter[], verdict: {copies: number, spareMachines: number}}} Cluster
  *
