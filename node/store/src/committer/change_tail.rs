@@ -208,7 +208,8 @@ impl Committer {
     /// Fences the log: the cluster has admitted another start of this node.
     pub fn fence_as_replaced(&self) {
         self.fence(&StoreError::Refused(
-            "another process runs on a copy of this node's data, and the cluster has admitted that one"
+            "another process runs on a copy of this node's data, and the cluster has admitted that one: it is a backup \
+             replica that has taken over, or a clone of this machine"
                 .to_owned(),
         ));
     }
