@@ -266,7 +266,10 @@ fn an_account_that_has_only_logged_in_stays_enabled() {
     let own = login.json()["token"].take();
     let created = node.json(own.as_str().unwrap(), "/me/passwords", &json!({"name": "laptop"}));
     // The registry drops its audit entries after ten seconds. The round of that change must not pass for the login's.
-    pause(13);
+    poll(|| {
+        let changes = std::fs::read_to_string(node.data().join("registry.changes-0")).unwrap();
+        changes.rfind(r#"{"Remove":{"Audit""#) > changes.rfind(r#"{"Put":{"Audit""#)
+    });
     poll(|| get(node, "/ftpaccounts/id/1")["lastLoginAt"].is_i64());
     wait_until_saved(node);
 
