@@ -143,6 +143,8 @@ fn a_broken_replacement_is_not_resumed_behind_the_old_bytes() {
         assert!(ftp.expect(command, 550).contains("upload the whole file again"));
     }
     ftp.upload("STOR export", b"tuesday");
+    // Without a data connection, the client has replaced nothing.
+    ftp.expect("STOR export", 425);
     ftp.upload("APPE export", b"!");
     assert_eq!(server.get("/export").text(), "tuesday!");
 }

@@ -12,6 +12,7 @@ mod open_files;
 mod openssh;
 mod partials;
 mod rekeying;
+mod replacements;
 mod requests;
 mod scp;
 mod stdio;

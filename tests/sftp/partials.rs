@@ -6,11 +6,10 @@ use filegrid_harness::limits::set_limits;
 use filegrid_harness::sftp::{
     CREATE, FAILURE, NO_SUCH_FILE, OK, PUT, READ, Sftp, TRUNCATE, WRITE, account, server, server_with, until,
 };
-use filegrid_harness::{Server, poll, poll_eq, random_bytes};
+use filegrid_harness::{Server, poll_eq, random_bytes};
 use filegrid_sftp::field_reader::put_string;
 use serde_json::{Value, json};
 
-const SETSTAT: u8 = 9;
 const REMOVE: u8 = 13;
 const MKDIR: u8 = 14;
 const RMDIR: u8 = 15;
@@ -177,7 +176,7 @@ fn a_database_finds_its_files_as_they_were_at_the_last_fsync() {
 }
 
 /// Drops the connection of a session, and waits until the node has stored what the session leaves.
-fn leave(server: &Server, session: Sftp) {
+pub(super) fn leave(server: &Server, session: Sftp) {
     let count = || {
         let sessions = server.ask_admin(server.operator_token(), "GET", "/admin/sessions", &Value::Null);
         sessions.json()["items"].as_array().unwrap().len()
@@ -230,100 +229,6 @@ fn a_session_that_ends_after_its_file_was_sent_again_leaves_no_part() {
     assert_eq!(new.path(REMOVE, "/pay"), OK);
     leave(&server, old);
     assert_eq!(new.stat("/pay"), Err(NO_SUCH_FILE));
-}
-
-#[test]
-fn a_broken_replacement_is_not_resumed_behind_the_old_bytes() {
-    let mut server = server();
-    account(&server, "joe", "/", "RW");
-    server.put("/export", b"monday");
-    let mut sftp = Sftp::start(&server);
-    let open = sftp.open("/export", PUT);
-    assert_eq!(sftp.write(&open, 0, b"tue"), OK);
-    server.kill_and_restart();
-    let resume = |sftp: &mut Sftp| {
-        let size = sftp.stat("/export").unwrap().0;
-        let open = sftp.try_open("/export", WRITE | CREATE)?;
-        Ok([sftp.write(&open, size, b"!"), sftp.close(&open)])
-    };
-    let mut sftp = Sftp::start(&server);
-    assert_eq!(resume(&mut sftp), Err(FAILURE));
-    assert_eq!(server.get("/export").text(), "monday");
-    sftp.put("/export", b"tuesday");
-    assert_eq!(resume(&mut sftp), Ok([OK; 2]));
-    sftp.open("/export", PUT);
-    assert_eq!(resume(&mut Sftp::start_as(&server, "joe")), Ok([OK; 2]));
-    assert_eq!(server.get("/export").text(), "tuesday!!");
-}
-
-#[test]
-fn a_broken_replacement_is_not_resumed_after_its_synced_bytes_have_gone_to_the_bin() {
-    let mut server = server();
-    server.put("/export", b"monday");
-    let mut old = Sftp::start(&server);
-    let open = old.open("/export", PUT);
-    assert_eq!([old.write(&open, 0, b"tue"), old.fsync(&open)], [OK; 2]);
-    leave(&server, old);
-    poll(|| server.ask(&server.token, "GET", "/bin", &Value::Null).json()["items"][0].is_object());
-    for _ in 0..2 {
-        assert_eq!(Sftp::start(&server).try_open("/export", WRITE), Err(FAILURE));
-        server.kill_and_restart();
-    }
-    assert_eq!(server.get("/export").text(), "monday");
-    assert_eq!(server.restore_synced("/export"), b"tue");
-}
-
-#[test]
-fn a_file_whose_replacement_broke_can_be_emptied_but_not_resized() {
-    let server = server();
-    server.put("/export", b"monday");
-    let [mut old, mut new] = [(); 2].map(|()| Sftp::start(&server));
-    old.open("/export", PUT);
-    for (size, status, content) in [(7_u64, FAILURE, "monday"), (0, OK, ""), (1, OK, "\0")] {
-        let resized = new.status(SETSTAT, |out| {
-            put_string(out, b"/export");
-            out.extend_from_slice(&1_u32.to_be_bytes());
-            out.extend_from_slice(&size.to_be_bytes());
-        });
-        assert_eq!(resized, status, "{size}");
-        assert_eq!(server.get("/export").text(), content);
-    }
-}
-
-#[test]
-fn a_broken_replacement_of_an_empty_file_is_resumed_at_its_first_byte() {
-    let server = server();
-    server.put("/export", b"");
-    let mut old = Sftp::start(&server);
-    let open = old.open("/export", PUT);
-    assert_eq!(old.write(&open, 0, b"tue"), OK);
-    leave(&server, old);
-    let mut sftp = Sftp::start(&server);
-    assert_eq!(sftp.stat("/export").unwrap().0, 0);
-    let open = sftp.open("/export", WRITE | CREATE);
-    assert_eq!([sftp.write(&open, 0, b"tuesday"), sftp.close(&open)], [OK; 2]);
-    assert_eq!(server.get("/export").text(), "tuesday");
-}
-
-#[test]
-#[ignore = "slow"]
-fn running_replacements_displace_no_part() {
-    let server = server();
-    let mut old = Sftp::start(&server);
-    let open = old.open("/part", PUT);
-    assert_eq!(old.write(&open, 0, b"half"), OK);
-    leave(&server, old);
-    let mut sftp = Sftp::start(&server);
-    for path in (0..70).map(|number| format!("/{number}")) {
-        sftp.put(&path, b"old");
-        sftp.open(&path, PUT);
-    }
-    assert_eq!(sftp.stat("/part").unwrap().0, 4);
-    assert_eq!(
-        Sftp::start(&server).try_open("/0", WRITE),
-        Err(FAILURE),
-        "nor each other"
-    );
 }
 
 #[test]

@@ -100,7 +100,7 @@ impl UploadTarget {
         Ok(())
     }
 
-    /// Returns the version of the file at the path, unless it is empty: a client resumes that at its first byte.
+    /// Returns the version of the file, unless it is empty: a client resumes that at its first byte.
     fn version_with_bytes(&self) -> Result<Option<u64>, Error> {
         let files = &self.files;
         match lookup(files.store().view().as_ref(), files.association(), &self.path)? {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use filegrid_base::error::Error;
 use filegrid_base::uring::Socket;
-use filegrid_files::UploadTarget;
+use filegrid_files::{UploadStart, UploadTarget};
 use filegrid_tree::TreePath;
 use rustls::server::ServerConfig;
 
@@ -115,11 +115,26 @@ impl Session {
             Ok(begun) => begun,
             Err(refusal) => return self.refuse_transfer(refusal),
         };
+        let turn = match base {
+            UploadBase::Nothing => None,
+            UploadBase::NewName | UploadBase::ResumePoint(_) | UploadBase::End => {
+                match upload.target.begin(UploadStart::Continue).await {
+                    Ok(turn) => Some(turn),
+                    Err(refusal) => return self.refuse_transfer(refusal.into()),
+                }
+            }
+        };
         let way = self.upload_direction();
         let wanted = upload.target.path.clone();
+        let target = upload.target.clone();
+        // Only a client with a data connection replaces anything, and it must not send a byte before that is noted.
+        let begin = async || match turn {
+            Some(turn) => Ok(turn),
+            None => target.begin(UploadStart::Replace).await,
+        };
         let end = self
-            .transfer(intro, way, async |data, abort| {
-                upload.run(data, base, abort).await
+            .transfer_after(begin, intro, way, async |turn, data, abort| {
+                upload.run(data, base, &turn, abort).await
             })
             .await;
         if let Some(reply) = upload.unconfirmed_reply.take() {
@@ -154,7 +169,6 @@ impl Session {
         let upload = Upload {
             replaced: target.files.check_target(&target.path)?,
             room: target.make_room(announced).await?,
-            turn: target.begin(base.start()).await?,
             target,
             converts_line_ends,
             unconfirmed_reply: None,
@@ -194,11 +208,25 @@ impl Session {
         way: TransferDirection,
         work: impl AsyncFnOnce(&mut DataConnection, &Abort) -> Result<(), Error>,
     ) -> Result<(), CommandResult> {
+        let work = async |(), data: &mut DataConnection, abort: &Abort| work(data, abort).await;
+        self.transfer_after(async || Ok(()), intro, way, work).await
+    }
+
+    /// Works like [`Self::transfer`], and runs `begin` between the connection and the first reply.
+    async fn transfer_after<T>(
+        &mut self,
+        begin: impl AsyncFnOnce() -> Result<T, Error>,
+        intro: &str,
+        way: TransferDirection,
+        work: impl AsyncFnOnce(T, &mut DataConnection, &Abort) -> Result<(), Error>,
+    ) -> Result<(), CommandResult> {
         let abort = Rc::new(Abort::new(way, self.account.as_ref()));
         self.handle.transfers(Some(Rc::clone(&abort)));
         self.handle.show(self.operation.as_ref());
         let mut moved = 0;
-        let end = self.run_transfer(intro, way, &abort, &mut moved, work).await;
+        let end = self
+            .run_transfer(begin, intro, way, &abort, &mut moved, work)
+            .await;
         self.handle.transfers(None);
         self.handle.show(None);
         if let Some(operation) = &mut self.operation {
@@ -208,15 +236,17 @@ impl Session {
         end
     }
 
-    async fn run_transfer(
+    async fn run_transfer<T>(
         &mut self,
+        begin: impl AsyncFnOnce() -> Result<T, Error>,
         intro: &str,
         way: TransferDirection,
         abort: &Rc<Abort>,
         moved: &mut u64,
-        work: impl AsyncFnOnce(&mut DataConnection, &Abort) -> Result<(), Error>,
+        work: impl AsyncFnOnce(T, &mut DataConnection, &Abort) -> Result<(), Error>,
     ) -> Result<(), CommandResult> {
         let (socket, tls) = self.open_data(way, abort).await?;
+        let begun = begin().await?;
         let ftp = Rc::clone(&self.ftp);
         let (via, listed, files) = (self.protocol().into(), self.handle.listed(), self.files()?);
         let started = transfer_start(self.control.socket(), &socket);
@@ -234,7 +264,7 @@ impl Session {
             data.via = Some(via);
             data.listed = listed;
             data.files = Some(files);
-            let worked = work(&mut data, abort).await;
+            let worked = work(begun, &mut data, abort).await;
             data.end().await;
             *moved = data.moved;
             match worked {

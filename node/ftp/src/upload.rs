@@ -6,7 +6,7 @@ use filegrid_base::error::Error;
 use filegrid_base::metrics;
 use filegrid_files::{
     CommitError, ContinuedUpload, NewContent, OpenFile, ReceivedFile, SharedContent, Source, UploadRoom,
-    UploadStart, UploadTarget, UploadTurn, log_unless_kept,
+    UploadTarget, UploadTurn, log_unless_kept,
 };
 use filegrid_tree::{Precondition, TreeError, TreePath};
 
@@ -25,8 +25,6 @@ pub(super) struct Upload {
     pub(super) replaced: Option<u64>,
     /// Room for the file when the upload began.
     pub(super) room: UploadRoom,
-    /// Tells if the account has begun the upload again meanwhile.
-    pub(super) turn: UploadTurn,
     /// Stores each CRLF as LF.
     pub(super) converts_line_ends: bool,
     /// Reply to an unconfirmed upload. The client is gone, but access log and history show the text.
@@ -90,15 +88,6 @@ impl UploadBase {
         matches!(self, Self::ResumePoint(point) if point.continued.is_some())
     }
 
-    /// Returns what the upload does with the bytes at its path.
-    pub(super) fn start(&self) -> UploadStart {
-        match self {
-            Self::Nothing => UploadStart::Replace,
-            // STOU has chosen a name without a file, and must leave what arrives there meanwhile.
-            Self::NewName | Self::ResumePoint(_) | Self::End => UploadStart::Continue,
-        }
-    }
-
     /// Returns the base of APPE.
     pub(super) fn at_end(target: &UploadTarget) -> Result<Self, CommandResult> {
         match ResumePoint::at_end(target) {
@@ -122,6 +111,7 @@ impl Upload {
         &mut self,
         data: &mut DataConnection,
         base: UploadBase,
+        turn: &UploadTurn,
         abort: &Abort,
     ) -> Result<(), Error> {
         let ReceivedFile { stored, broken } = if self.converts_line_ends {
@@ -141,14 +131,14 @@ impl Upload {
             UploadEnd::Confirmed => self.publish(new, &base, abort).await,
             UploadEnd::EmptyWithoutNotify => Box::pin(self.publish_empty(new, &base)).await,
             UploadEnd::Unconfirmed => {
-                let reply = Box::pin(self.keep_unconfirmed(new, &base, data.moved)).await;
+                let reply = Box::pin(self.keep_unconfirmed(new, &base, turn, data.moved)).await;
                 self.unconfirmed_reply = Some(reply);
                 Err(Error::Disconnected)
             }
             UploadEnd::Broken => {
                 let error = broken.unwrap_or(Error::Disconnected);
                 if matches!(error, Error::Disconnected | Error::Timeout(_)) && data.moved > 0 {
-                    self.keep(new, &base).await;
+                    self.keep(new, &base, turn).await;
                 }
                 Err(error)
             }
@@ -235,7 +225,7 @@ impl Upload {
     }
 
     /// Keeps the received content if the account can resume the upload. Returns true if it is kept.
-    async fn keep(&self, received: NewContent, base: &UploadBase) -> bool {
+    async fn keep(&self, received: NewContent, base: &UploadBase, turn: &UploadTurn) -> bool {
         let (replaced, continued) = match base {
             // The next STOU gets another name.
             UploadBase::NewName => return false,
@@ -246,7 +236,7 @@ impl Upload {
             },
         };
         // The size of converted content does not tell the client where to continue.
-        if self.converts_line_ends || !self.target.can_resume(replaced) || !self.turn.is_newest() {
+        if self.converts_line_ends || !self.target.can_resume(replaced) || !turn.is_newest() {
             return false;
         }
         let kept = self.target.keep(received, replaced, continued, None).await;
@@ -258,7 +248,13 @@ impl Upload {
     /// Keeps an unconfirmed upload for the client to resume, and in the bin for a person to restore.
     ///
     /// Returns the reply that says where its `received_bytes` are.
-    async fn keep_unconfirmed(&self, new: NewContent, base: &UploadBase, received_bytes: u64) -> FtpReply {
+    async fn keep_unconfirmed(
+        &self,
+        new: NewContent,
+        base: &UploadBase,
+        turn: &UploadTurn,
+        received_bytes: u64,
+    ) -> FtpReply {
         metrics::mine().uploads_unconfirmed.add(1);
         let reply = |recovery: &str| {
             let text = format!(
@@ -270,7 +266,7 @@ impl Upload {
         if received_bytes == 0 {
             return reply("No bytes have arrived.");
         }
-        let is_resumable = self.keep(new.clone(), base).await;
+        let is_resumable = self.keep(new.clone(), base, turn).await;
         let shared = match base {
             _ if is_resumable => SharedContent::Kept,
             UploadBase::ResumePoint(point) => match point.continued {

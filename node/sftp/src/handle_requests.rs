@@ -7,7 +7,7 @@ use filegrid_auth::client_limits::Direction;
 use filegrid_base::error::Error;
 use filegrid_base::limits::COLD_READ_BYTES;
 use filegrid_files::{UploadTarget, UserFiles};
-use filegrid_tree::{Protocol, TreeError, TreePath};
+use filegrid_tree::{TreeError, TreePath};
 
 use super::handles::{JoinedHandle, OpenHandle};
 use super::packet::{Flags, HandleId};
@@ -84,6 +84,7 @@ impl Session {
             creates: flags.creates(),
             is_exclusive: flags.is_exclusive(),
             appends: flags.appends(),
+            reads: flags.reads(),
         };
         let room = target.make_room(None).await?;
         Ok(Upload::begin(target, mode, Some(room)).await?)
@@ -95,8 +96,7 @@ impl Session {
             files: self.files.clone(),
             account: self.account.id,
             path,
-            // SCP cannot resume uploads.
-            keeps_interrupted: self.sftp.keeps_partials && self.files.client().protocol == Protocol::Sftp,
+            keeps_interrupted: self.sftp.keeps_partials,
         }
     }
 

@@ -14,6 +14,7 @@ pub struct HandleId(pub u64);
 pub struct Flags(pub u32);
 
 impl Flags {
+    const READ: u32 = 1;
     const WRITE: u32 = 2;
     const APPEND: u32 = 4;
     const CREATE: u32 = 8;
@@ -24,6 +25,12 @@ impl Flags {
     #[must_use]
     pub fn changes(self) -> bool {
         self.0 & (Self::WRITE | Self::APPEND | Self::CREATE | Self::TRUNCATE) != 0
+    }
+
+    /// Returns true if the file is opened for reading, whether or not it may change.
+    #[must_use]
+    pub(crate) fn reads(self) -> bool {
+        self.0 & Self::READ != 0
     }
 
     /// Returns true if all writes go to the end of the file.

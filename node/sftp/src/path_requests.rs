@@ -258,13 +258,12 @@ impl Session {
             return Err(StatusError::read_only().into());
         }
         if let Some(upload) = self.handles.upload_at(&path) {
-            return set_upload(id, upload, changes);
+            return set_upload(id, upload, changes).await;
         }
         self.later.wait_for(&path).await;
         let row = self.files.row(&path)?;
         if changes.size.is_some() {
-            let empties = changes.size == Some(0) && matches!(&row, Some(Row::File(row)) if row.size > 0);
-            return self.resize(id, path, changes, empties).await;
+            return self.resize(id, path, changes).await;
         }
         self.set_time(id, path, row.and(changes.mtime_ms())).await
     }
@@ -281,23 +280,18 @@ impl Session {
         self.change(id, vec![path], change).await
     }
 
-    /// Truncates or extends a file, which creates a new version of it. Emptying a file replaces it.
-    async fn resize(
-        &mut self,
-        id: u32,
-        path: TreePath,
-        changes: AttrChanges,
-        empties: bool,
-    ) -> RequestResult {
+    /// Truncates or extends a file, which creates a new version of it.
+    async fn resize(&mut self, id: u32, path: TreePath, changes: AttrChanges) -> RequestResult {
         let mode = WriteMode {
             version: self.files.check_target(&path)?,
-            truncates: empties,
+            truncates: false,
             creates: true,
             is_exclusive: false,
             appends: false,
+            reads: false,
         };
         let mut upload = Upload::begin(self.upload_target(path.clone()), mode, None).await?;
-        upload.set_attrs(changes)?;
+        upload.set_attrs(changes).await?;
         let flow = Arc::clone(&self.flow);
         let published = async move { upload.close(|| flow.is_cut()).await };
         let operation = Operation::new("attributes", std::slice::from_ref(&path));
@@ -309,7 +303,7 @@ impl Session {
         let path = match self.handles.get(handle).ok_or_else(no_handle)? {
             OpenHandle::Directory(_) => return Ok(Some(SftpReply::ok(id))),
             _ if changes.size.is_some() && !may_resize => return Err(no_handle().into()),
-            OpenHandle::Writing(upload) => return set_upload(id, upload, changes),
+            OpenHandle::Writing(upload) => return set_upload(id, upload, changes).await,
             OpenHandle::Reading(reading) => reading.path.clone(),
             OpenHandle::Joined(_) => return Err(no_handle().into()),
         };
@@ -355,8 +349,8 @@ impl Session {
 }
 
 /// Sets attributes of a file in writing. They take effect when it is published.
-fn set_upload(id: u32, upload: &mut Upload, changes: AttrChanges) -> RequestResult {
-    upload.set_attrs(changes)?;
+async fn set_upload(id: u32, upload: &mut Upload, changes: AttrChanges) -> RequestResult {
+    upload.set_attrs(changes).await?;
     Ok(Some(SftpReply::ok(id)))
 }
 

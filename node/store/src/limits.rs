@@ -141,7 +141,7 @@ pub(crate) const RESUMABLE_ACCOUNT_MAX_COUNT: usize = 64;
 pub(crate) const RESUMABLE_ACCOUNT_MAX_BYTES: u64 = 256 << 30;
 /// Resumable uploads kept in one log. Each stays in memory, with up to `FTP_EXTENTS_MAX_COUNT` blobs.
 pub(crate) const RESUMABLE_MAX_COUNT: usize = 1024;
-/// Factor on both counts for the notes of replacements, which are empty, and which each running replacement has.
+/// Factor on both counts for notes, which are the empty uploads of unfinished replacements.
 pub(crate) const RESUMABLE_NOTES_FACTOR: usize = 16;
 /// Divisor for the share of `RESUMABLE_MAX_COUNT` that one association may use.
 pub(crate) const RESUMABLE_ASSOCIATION_PART: usize = 8;

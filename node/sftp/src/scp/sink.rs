@@ -122,6 +122,7 @@ async fn take(
         creates: true,
         is_exclusive: false,
         appends: false,
+        reads: false,
     };
     let target = session.upload_target(path);
     let mut upload = match target.make_room(Some(size)).await {
@@ -132,7 +133,7 @@ async fn take(
         }
     };
     session.show(Some(&upload.operation()));
-    upload.set_attrs(AttrChanges { size: None, mtime })?;
+    upload.set_attrs(AttrChanges { size: None, mtime }).await?;
     pipe.well();
     let mut written = 0;
     let mut failed = None;

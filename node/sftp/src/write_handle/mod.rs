@@ -13,7 +13,7 @@ use filegrid_auth::session_log::Operation;
 use filegrid_base::clock;
 use filegrid_base::error::{Error, QuotaRefusal};
 use filegrid_files::{ContinuedUpload, UploadRoom, UploadStart, UploadTarget, UploadTurn, log_unless_kept};
-use filegrid_tree::{Command, FileContent, Precondition, Row, TreeError, TreePath};
+use filegrid_tree::{Command, FileContent, Precondition, Protocol, Row, TreeError, TreePath};
 
 use super::attributes::AttrChanges;
 use super::queued_request::QueuedRequest;
@@ -34,6 +34,21 @@ pub(super) struct WriteMode {
     pub(super) is_exclusive: bool,
     /// True if each write appends to the file, whatever its offset.
     pub(super) appends: bool,
+    /// True if the client can read the file too.
+    pub(super) reads: bool,
+}
+
+impl WriteMode {
+    /// Returns what the upload does with the bytes at its path; `None` if only its first change will tell.
+    ///
+    /// To replace a file, `scp` writes over it from the start and then sets its size. To resume, other clients open it
+    /// in the same way. A client that reads is refused at once, because sshfs takes a failed read for the end.
+    fn start(self) -> Option<UploadStart> {
+        if self.truncates {
+            return Some(UploadStart::Replace);
+        }
+        (self.reads || self.appends || self.version.is_none()).then_some(UploadStart::Continue)
+    }
 }
 
 /// A file that is open for writing.
@@ -41,7 +56,8 @@ pub(super) struct Upload {
     /// Number by which further handles name the file; 0 if there are none.
     pub(super) number: u64,
     target: UploadTarget,
-    turn: UploadTurn,
+    /// `None` until it is known if the upload replaces its file or continues it.
+    turn: Option<UploadTurn>,
     mode: WriteMode,
     /// Content of the file; `None` before the first operation on it.
     writer: Option<FileWriter>,
@@ -73,15 +89,13 @@ impl Upload {
         mode: WriteMode,
         room: Option<UploadRoom>,
     ) -> Result<Self, Error> {
-        // No later request tells a resuming client apart: lftp goes on at any offset, or only sets the size.
-        let start = if mode.truncates {
-            UploadStart::Replace
-        } else {
-            UploadStart::Continue
+        let turn = match mode.start() {
+            Some(start) => Some(target.begin(start).await?),
+            None => None,
         };
         Ok(Self {
             number: 0,
-            turn: target.begin(start).await?,
+            turn,
             target,
             mode,
             writer: None,
@@ -96,6 +110,21 @@ impl Upload {
             written: 0,
             started: clock::monotonic(),
         })
+    }
+
+    /// Begins an upload whose mode has left open what it does.
+    ///
+    /// The upload replaces its file if its first change is at byte 0, and continues the file otherwise.
+    async fn begin_at(&mut self, offset: Option<u64>) -> Result<(), Error> {
+        if self.turn.is_none() && !self.is_removed {
+            let start = match offset {
+                Some(0) => UploadStart::Replace,
+                _ => UploadStart::Continue,
+            };
+            // The rare case must not enlarge the future of each write.
+            self.turn = Some(Box::pin(self.target.begin(start)).await?);
+        }
+        Ok(())
     }
 
     fn room(&mut self) -> Result<&mut UploadRoom, Error> {
@@ -209,6 +238,7 @@ impl Upload {
             self.refusal = Some(reason.clone());
         }
         checked?;
+        self.begin_at(Some(at)).await?;
         self.written += data.len() as u64;
         self.writer(Some(at))?.write(at, packet, data).await
     }
@@ -221,9 +251,10 @@ impl Upload {
     }
 
     /// Truncates or extends the file and sets its modification time, as far as `changes` has them.
-    pub(super) fn set_attrs(&mut self, changes: AttrChanges) -> Result<(), Error> {
+    pub(super) async fn set_attrs(&mut self, changes: AttrChanges) -> Result<(), Error> {
         if let Some(size) = changes.size {
             self.room()?.reserve(size)?;
+            self.begin_at(Some(size)).await?;
             self.writer(None)?.resize(size)?;
         }
         self.mtime = changes.mtime_ms().or(self.mtime);
@@ -290,6 +321,8 @@ impl Upload {
         }
         // Clients close the file after a refused write, and others would take it for complete.
         self.check_not_refused()?;
+        // If lftp takes the file for complete, it only sets the size, and ignores that this fails.
+        self.begin_at(None).await?;
         if !self.is_changed() {
             if let Some(mtime) = self.mtime {
                 let path = self.target.path;
@@ -514,7 +547,11 @@ impl Upload {
         };
         let aborted = writer.abort().await;
         let is_useful = !self.is_removed && writer.is_changed() && writer.size() > 0 && writer.is_beginning();
-        if aborted.is_ok() && is_useful && self.target.can_resume(self.base()) && self.turn.is_newest() {
+        // SCP cannot resume uploads.
+        let can_resume =
+            self.target.can_resume(self.base()) && self.target.files.client().protocol == Protocol::Sftp;
+        let is_newest = self.turn.as_ref().is_some_and(UploadTurn::is_newest);
+        if aborted.is_ok() && is_useful && can_resume && is_newest {
             let kept = self.keep(&mut writer, None).await;
             log_unless_kept(&self.target.path, kept.map(|content| content.is_some()));
         }

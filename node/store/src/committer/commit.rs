@@ -32,7 +32,9 @@ pub(super) struct ChangePins {
     pub _large: PinSet,
     /// Directory with copies that the change adds or publishes.
     pub _copy: Option<Rc<CopyPin>>,
-    /// Ends of the upload whose content the change takes over, and of its parts; or the empty upload that it leaves.
+    /// Ends of the upload whose content the change takes over, and of its parts.
+    ///
+    /// A synced replacement that goes to the bin leaves an empty upload instead.
     pub published: Vec<ResumableChange>,
 }
 
