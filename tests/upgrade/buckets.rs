@@ -13,6 +13,8 @@ use crate::upgrade::{cluster, release_programs};
 const BY_MIRROR: &str = "/history?types=file.created,file.replaced&paths=/pay/out*";
 
 /// Keys that the nodes have written below the prefix; `None` while the store refuses that.
+///
+/// All requests wait while a test holds the lock.
 type Writes = Arc<Mutex<Option<Vec<String>>>>;
 
 /// Serves a store until the test ends, and returns its port.
@@ -20,8 +22,9 @@ fn serve(store: Arc<Store>, writes: Writes) -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
     let handle = move |request: &Request, body: &[u8]| {
+        let mut writes = writes.lock().unwrap();
         if request.method == "PUT" && request.key.starts_with("p/") {
-            match &mut *writes.lock().unwrap() {
+            match &mut *writes {
                 Some(keys) => keys.push(request.key.clone()),
                 None => return Ok(refuse("403 Forbidden", "AccessDenied")),
             }
@@ -80,11 +83,14 @@ fn a_bucket_mirror_doubles_and_loses_nothing_between_two_releases() {
     settle(&first);
     (0..101).for_each(|number| first.pay(&format!("taken-{number}"), "1"));
     settle(&first);
-    *writes.lock().unwrap() = None;
+    // A listing between two removals would split them into batches that the release does not hold.
+    let mut paused = writes.lock().unwrap();
+    *paused = None;
     store
         .keys("p/taken")
         .iter()
         .for_each(|key| store.remove(key).unwrap());
+    drop(paused);
     poll(|| !first.get(&mirror)["status"]["heldRemovals"].is_null());
     first.pay("unsent", "2");
     cluster.wait_for_copies();
