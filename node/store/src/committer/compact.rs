@@ -134,12 +134,18 @@ impl Committer {
         // copy.
         self.note_copies(&places);
         let (done, written) = oneshot::channel();
-        self.queue.push(appended.batch, Queued::Copies { done });
+        // A copy of the tree with a position behind these records, but with the old locations, would rebuild a tree
+        // that refers to a recycled segment.
+        let is_relaxed = self.log.is_relaxed();
+        let moved = if is_relaxed { Vec::new() } else { places.clone() };
+        self.queue.push(appended.batch, Queued::Copies { moved, done });
         written.await.map_err(|_| StoreError::Fenced)?;
-        // With relaxed durability a power cut could lose the copies of files that are long durable.
-        self.log.sync().await?;
-        self.update_locations(&places)
-            .inspect_err(|error| self.fence(error))?;
+        if is_relaxed {
+            // A power cut could lose the copies of files that are long durable.
+            self.log.sync().await?;
+            self.update_locations(&places)
+                .inspect_err(|error| self.fence(error))?;
+        }
         // Readers that pinned a blob since then have the old location from the tree.
         self.note_copies(&places);
         Ok(bytes)

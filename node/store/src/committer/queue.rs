@@ -50,8 +50,12 @@ pub(super) enum Queued {
         payload: Vec<u8>,
         reply: oneshot::Sender<Result<ChangeId, StoreError>>,
     },
-    /// Copies that compaction has made. No file refers to them yet.
-    Copies { done: oneshot::Sender<()> },
+    /// Copies that compaction has made.
+    Copies {
+        /// New locations that the tree stores together with the position of their records.
+        moved: Vec<(BlobId, RecordLocation)>,
+        done: oneshot::Sender<()>,
+    },
     /// Rows of consumers of events.
     ConsumerRows {
         rows: Vec<ConsumerRow>,
@@ -259,7 +263,11 @@ impl Committer {
                     rows.iter().for_each(|row| applier.consumer_row(row));
                 }
                 Queued::ConsumerRows { rows, .. } => rows.iter().for_each(|row| applier.consumer_row(row)),
-                Queued::Copies { .. } => {}
+                Queued::Copies { moved, .. } => {
+                    moved
+                        .iter()
+                        .try_for_each(|(blob, to)| applier.moved(*blob, *to))?;
+                }
                 Queued::MovedRow { moved, .. } => applier.moved_row(moved)?,
                 Queued::Resumable { changes, rows, .. } => {
                     rows.iter().for_each(|row| applier.consumer_row(row));
@@ -337,7 +345,7 @@ impl Committer {
                     let _ = reply.send(Ok(self.change_id(sequence)));
                 }
                 // The receiver is gone if compaction has failed or the client has disconnected.
-                Queued::Copies { done }
+                Queued::Copies { done, .. }
                 | Queued::MovedRow { done, .. }
                 | Queued::ConsumerRows { done, .. } => drop(done.send(())),
                 Queued::Resumable { pins, done, .. } => {
