@@ -6,8 +6,7 @@ use filegrid_tree::{BlobId, Id};
 use futures::channel::oneshot;
 
 use super::Committer;
-use super::apply::{Applier, read_row};
-use super::events::EventRows;
+use super::apply::read_row;
 use super::queue::Queued;
 use crate::StoreError;
 use crate::blob_index::BlobLocation;
@@ -134,41 +133,12 @@ impl Committer {
         // copy.
         self.note_copies(&places);
         let (done, written) = oneshot::channel();
-        // A copy of the tree with a position behind these records, but with the old locations, would rebuild a tree
-        // that refers to a recycled segment.
-        let is_relaxed = self.log.is_relaxed();
-        let moved = if is_relaxed { Vec::new() } else { places.clone() };
+        let moved = places.clone();
         self.queue.push(appended.batch, Queued::Copies { moved, done });
         written.await.map_err(|_| StoreError::Fenced)?;
-        if is_relaxed {
-            // A power cut could lose the copies of files that are long durable.
-            self.log.sync().await?;
-            self.update_locations(&places)
-                .inspect_err(|error| self.fence(error))?;
-        }
         // Readers that pinned a blob since then have the old location from the tree.
         self.note_copies(&places);
         Ok(bytes)
-    }
-
-    /// Changes the tree to refer to copies of blobs, where it still refers to the originals.
-    fn update_locations(&self, copies: &[(BlobId, RecordLocation)]) -> Result<(), StoreError> {
-        let view = self.rows.snapshot();
-        let (mut live, mut uploads) = (self.live.borrow_mut(), self.resumable_uploads.borrow_mut());
-        let mut stored = self.event_state.borrow_mut();
-        let events = EventRows::new(self.node, &mut stored);
-        let mut applier = Applier::new(
-            self.number,
-            view.as_ref(),
-            &mut live,
-            &mut uploads,
-            &|_| None,
-            events,
-        );
-        for (blob, place) in copies {
-            applier.moved(*blob, *place)?;
-        }
-        self.write_rows(applier.finish(&self.applied_state(self.applied.get()))?)
     }
 
     fn note_copies(&self, places: &[(BlobId, RecordLocation)]) {

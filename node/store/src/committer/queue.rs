@@ -52,7 +52,9 @@ pub(super) enum Queued {
     },
     /// Copies that compaction has made.
     Copies {
-        /// New locations that the tree stores together with the position of their records.
+        /// New locations, which the tree stores together with the position of their records.
+        ///
+        /// Otherwise a rebuild from a copy of the tree could skip the records, and refer to a recycled segment.
         moved: Vec<(BlobId, RecordLocation)>,
         done: oneshot::Sender<()>,
     },
@@ -131,6 +133,13 @@ impl Queue {
         self.take_up_to(u64::MAX);
     }
 
+    /// Returns true if copies of a compaction wait in the batches up to `last`.
+    fn has_copies_up_to(&self, last: u64) -> bool {
+        let waiting = self.waiting.borrow();
+        let mut ready = waiting.iter().take_while(|(batch, _)| *batch <= last);
+        ready.any(|(_, queued)| matches!(queued, Queued::Copies { .. }))
+    }
+
     /// Removes the entries up to a batch, and returns them.
     fn take_up_to(&self, last: u64) -> Vec<Queued> {
         self.consumer_rows.borrow_mut().retain(|_, row| row.batch > last);
@@ -160,6 +169,11 @@ impl Committer {
 
     /// Applies all changes up to a batch, in steps whose rows fit into memory.
     async fn apply_up_to(&self, last: u64) -> Result<(), StoreError> {
+        // Otherwise a power cut could lose files that were long durable before a relaxed log copied them.
+        if self.queue.has_copies_up_to(last) && self.log.sync().await.is_err() {
+            // The next wait for the log returns the cause.
+            return Ok(());
+        }
         loop {
             self.wait_for_rows().await;
             // The queue has lost its changes then, and the stored position must not pass them.
@@ -284,7 +298,7 @@ impl Committer {
     }
 
     /// Writes the rows that an applier has collected.
-    pub(super) fn write_rows(&self, applied: Applied) -> Result<(), StoreError> {
+    fn write_rows(&self, applied: Applied) -> Result<(), StoreError> {
         self.note_background_work(&applied.rows);
         self.write_batch(applied.rows)?;
         for association in &applied.events {

@@ -279,7 +279,7 @@ impl Log {
     ///
     /// # Errors
     ///
-    /// [`LogError::Fenced`] if the sync fails, or after a failed write.
+    /// [`LogError::Fenced`] if this sync, an earlier one or a write has failed.
     pub async fn sync(&self) -> Result<(), LogError> {
         if self.options.durability == Durability::Commit {
             return Ok(());
@@ -289,10 +289,14 @@ impl Log {
         for segment in segments.into_values() {
             if let Err(error) = segment.file.sync_data().await {
                 self.fence(&error);
-                return Err(LogError::Fenced);
+                break;
             }
         }
-        Ok(())
+        if self.is_fenced() {
+            Err(LogError::Fenced)
+        } else {
+            Ok(())
+        }
     }
 
     /// Waits until all appended records are durable, syncs them, and returns the end of the log.

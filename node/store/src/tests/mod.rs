@@ -20,6 +20,7 @@
 //! | check of the closed end, also after a refused start; no writes after it | 3, 3; 0 |
 //! | protection of files in a segment with a damaged first block | `cases` |
 //! | reset of the locations after a replay step; live bytes of moved blobs; stored version | `replay`; 0; 3 |
+//! | locations of moved blobs stored together with the position | `replay` |
 //! | reserve against uploads, for deletes, from deletes; purge on a full disk; free segments at a start | `space`; 0 |
 //! | removal of abandoned uploads; handling of a damaged file by the checksum job | 0; 2 |
 //! | wait for late writes of a killed process; sync of a relaxed log before copies and removals | 0; 6, 1935 |
@@ -82,5 +83,5 @@ fn the_first_seeds_survive_power_cuts() {
 #[test]
 #[ignore = "slow"]
 fn acknowledged_changes_survive_power_cuts() {
-    play_all(seeds(80).chain([152]), |seed| Run::new(seed).play());
+    play_all(seeds(80), |seed| Run::new(seed).play());
 }

@@ -9,8 +9,9 @@ use super::group::Body;
 use super::reader::read;
 use crate::disk::sim::{Faults, Random, SimDisk};
 use crate::kv::{KvBatch, KvStore, MemoryStore};
+use crate::log::{Durability, LogOptions};
 use crate::simulation::audit;
-use crate::simulation::life::{Life, association, data};
+use crate::simulation::life::{Life, OPTIONS, association, data};
 use crate::{InlineBlob, StoreError, log_directory};
 
 const LOG: u8 = 0;
@@ -42,31 +43,61 @@ fn blobs(rows: &MemoryStore) -> Vec<(Vec<u8>, Vec<u8>)> {
     blobs.map(|(key, value)| (key.to_vec(), value.to_vec())).collect()
 }
 
-#[test]
-fn a_blob_that_was_moved_stays_where_it_is_when_its_file_is_renamed_much_later() {
-    let (disk, rows) = (SimDisk::new(1, Faults::default()), MemoryStore::default());
-    let mut life = Life::open(&disk, &rows).unwrap();
+/// Uploads `/kept`, and lets a compaction move it.
+fn upload_and_move(life: &mut Life, rows: &MemoryStore) -> Rc<Body> {
     let mut random = Random::new(1);
     let kept = Body::new(random.bytes(3000));
-    upload(&mut life, "/kept", &kept);
+    upload(life, "/kept", &kept);
     // A segment of files that are deleted again, so that it is compacted.
     for file in 0..12 {
-        upload(&mut life, &format!("/{file}"), &Body::new(random.bytes(10_000)));
+        upload(life, &format!("/{file}"), &Body::new(random.bytes(10_000)));
     }
-    let first = blobs(&rows);
+    let first = blobs(rows);
     let doomed = (0..12).map(|file| path(&format!("/{file}"))).collect();
     let delete = Command::Delete {
         paths: doomed,
         root: TreePath::root(),
     };
-    commit(&mut life, delete).unwrap();
+    commit(life, delete).unwrap();
     let committer = Rc::clone(&life.committers[usize::from(LOG)]);
     life.pool.run_until(committer.reclaim()).unwrap();
-    let moved = blobs(&rows);
+    let moved = blobs(rows);
     assert!(
         moved.len() == 1 && !first.contains(&moved[0]),
         "no blob was moved"
     );
+    kept
+}
+
+#[test]
+fn each_state_of_the_tree_during_a_compaction_leads_to_the_copies() {
+    for durability in [Durability::Commit, Durability::Relaxed] {
+        for lost in 0..4 {
+            let (disk, rows) = (SimDisk::new(1, Faults::default()), MemoryStore::default());
+            let options = LogOptions {
+                durability,
+                ..OPTIONS
+            };
+            let mut life = Life::open_with(&disk, &rows, options).unwrap();
+            upload_and_move(&mut life, &rows);
+            let moved = blobs(&rows);
+            drop(life);
+            let disk = disk.power_cycle(Faults::default());
+            let rows = rows.power_cut(|batches| batches - lost);
+            let mut life = Life::open_with(&disk, &rows, options).unwrap();
+            assert_eq!(blobs(&rows), moved, "{durability:?} without {lost} batches");
+            let store = life.stores[usize::from(LOG)].clone();
+            let found = life.pool.run_until(read(&store, association(LOG), "/kept"));
+            assert!(found.unwrap().is_some());
+        }
+    }
+}
+
+#[test]
+fn a_blob_that_was_moved_stays_where_it_is_when_its_file_is_renamed_much_later() {
+    let (disk, rows) = (SimDisk::new(1, Faults::default()), MemoryStore::default());
+    let mut life = Life::open(&disk, &rows).unwrap();
+    let kept = upload_and_move(&mut life, &rows);
     for mtime in 0..MANY {
         let mtime = i64::try_from(mtime).unwrap();
         let path = path("/kept");
