@@ -1,4 +1,4 @@
-//! Alarms and recent traffic of the node, for the console.
+//! Alarms of the node, for the console.
 //!
 //! They are the rules of `packaging/monitoring/alerts.yml` that a node can evaluate itself. A state raises its alarm
 //! without the rule's delay. A rate must last, since each failover causes a burst of errors and slow writes.
@@ -10,20 +10,13 @@
 use std::collections::VecDeque;
 
 use filegrid_common::expiry;
-use serde::{Deserialize, Serialize};
+use serde::ser::SerializeStruct;
+use serde::{Deserialize, Serialize, Serializer};
 
-use super::disk_split::DiskSplit;
-use super::{
-    BackupHealth, ClientProtocol, Counter, Counters, GroupHealth, Health, LoginOutcome, ReplicaFault, total,
-    total_via,
-};
+use super::samples::{DAY_MS, HOUR_MS, MINUTE_MS, Sample, TREND_MS};
+use super::{BackupHealth, GroupHealth, Health, ReplicaFault};
 use crate::{clock, trusted_clock};
 
-const MINUTE_MS: i64 = 60_000;
-const HOUR_MS: i64 = 60 * MINUTE_MS;
-const DAY_MS: i64 = 24 * HOUR_MS;
-/// Time that the traffic in a report covers, and from which the growth of the disk is estimated.
-const TREND_MS: i64 = 6 * HOUR_MS;
 /// Requests from which their share of errors counts.
 const ANSWERS_MIN_COUNT: u64 = 20;
 /// Unconfirmed uploads in a day from which a device is a likelier cause than a killed client.
@@ -41,7 +34,8 @@ const JOB_ALARMS: [&str; 5] = [
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Alarm {
-    name: String,
+    #[serde(flatten)]
+    kind: AlarmKind,
     severity: String,
     text: String,
     /// Time of its beginning in Unix milliseconds; `None` if another node has raised it.
@@ -50,92 +44,38 @@ pub struct Alarm {
     /// What a person should do.
     #[serde(default)]
     remedy: String,
-    /// True if the list of jobs names each problem that it counts.
-    #[serde(default)]
-    counts_jobs: bool,
     /// Names of some of the associations that it concerns.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub associations: Vec<String>,
 }
 
-/// Facts about a node.
-#[derive(Debug, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct NodeReport {
-    version: String,
-    host_name: String,
-    started_at: i64,
-    free_bytes: u64,
-    total_bytes: u64,
-    low_water_bytes: u64,
-    /// Days until uploads are refused, at the rate of the last day; `None` if the disk does not fill up.
-    #[serde(default)]
-    full_in_days: Option<u64>,
-    /// `None` before the first census, and from a node of version 0.3.
-    used_bytes: Option<DiskSplit>,
-    certificates: Vec<CertificateReport>,
-    /// Those of the group that lacks most; `None` without groups.
-    copies: Option<CopiesReport>,
-    traffic: Vec<TrafficReport>,
-    /// Time of the newest backup by a group of this node, in Unix milliseconds.
-    #[serde(default)]
-    pub last_backup_at: Option<i64>,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct CertificateReport {
+/// Name of an alarm. It is serialised with what follows from it, which older nodes do not send.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+struct AlarmKind {
     name: String,
-    expires_at: i64,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct CopiesReport {
-    wanted: u64,
-    in_sync: u64,
-}
-
-/// Bytes of files in the minute up to a time.
-#[derive(Debug, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct TrafficReport {
-    at: i64,
-    received_bytes: u64,
-    sent_bytes: u64,
-}
-
-/// Counters of the process at a time.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Sample {
-    at_ms: i64,
-    free_bytes: u64,
-    received: u64,
-    sent: u64,
-    repairs: u64,
-    entries_lost: u64,
-    blobs_damaged: u64,
-    objects_damaged: u64,
-    history_dropped: u64,
-    uploads_unconfirmed: u64,
-    writes: u64,
-    slow_writes: u64,
-    answers: u64,
-    errors: u64,
-    blocked_logins: u64,
+impl Serialize for AlarmKind {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let counts_jobs = JOB_ALARMS.iter().any(|start| self.name.starts_with(start));
+        let mut fields = serializer.serialize_struct("AlarmKind", 2)?;
+        fields.serialize_field("name", &self.name)?;
+        fields.serialize_field("countsJobs", &counts_jobs)?;
+        fields.end()
+    }
 }
 
 impl Alarm {
     /// Returns its name, such as `FilegridDown`.
     #[must_use]
     pub fn name(&self) -> &str {
-        &self.name
+        &self.kind.name
     }
 
     /// Returns true if it reports the same problem as another one.
     #[must_use]
     pub fn is_same(&self, other: &Self) -> bool {
-        (&self.name, &self.text) == (&other.name, &other.text)
+        (&self.kind, &self.text) == (&other.kind, &other.text)
     }
 
     /// Returns true if its text is about the group with an ID.
@@ -159,73 +99,19 @@ impl Alarm {
     /// Creates an alarm that can wait until the next working day.
     pub fn warning(name: &str, text: impl Into<String>) -> Self {
         Self {
-            name: name.to_owned(),
+            kind: AlarmKind {
+                name: name.to_owned(),
+            },
             severity: "warning".to_owned(),
             text: text.into(),
             since: None,
             remedy: super::remedies::remedy_for(name).to_owned(),
-            counts_jobs: JOB_ALARMS.iter().any(|start| name.starts_with(start)),
             associations: Vec::new(),
         }
     }
 }
 
-impl Sample {
-    fn take(free_bytes: u64) -> Self {
-        let count = |of: fn(&Counters) -> &Counter| total(|counters| of(counters).get());
-        let answers = |from: usize| {
-            let web = [
-                ClientProtocol::Http,
-                ClientProtocol::Https,
-                ClientProtocol::WebDav,
-            ];
-            total(|all| {
-                web.iter()
-                    .flat_map(|via| all.via(*via).answers.iter().skip(from))
-                    .map(Counter::get)
-                    .sum()
-            })
-        };
-        Self {
-            at_ms: clock::now_ms(),
-            free_bytes,
-            received: total_via(|via| via.received.get()),
-            sent: total_via(|via| via.sent.get()),
-            repairs: count(|all| &all.replica_conflicts) + count(|all| &all.blobs_repaired),
-            entries_lost: count(|all| &all.entries_lost),
-            blobs_damaged: count(|all| &all.blobs_damaged),
-            objects_damaged: count(|all| &all.objects_damaged),
-            history_dropped: count(|all| &all.history_dropped),
-            uploads_unconfirmed: count(|all| &all.uploads_unconfirmed),
-            writes: total(|all| all.log_writes.count_from(0)),
-            slow_writes: total(|all| all.log_writes.count_from(1 << 19)),
-            answers: answers(0),
-            errors: answers(5),
-            blocked_logins: total_via(|via| {
-                via.logins
-                    .get(LoginOutcome::Blocked as usize)
-                    .map_or(0, Counter::get)
-            }),
-        }
-    }
-}
-
 impl Health {
-    /// Records the counters if the last sample is a minute old. Keeps those of a day.
-    pub fn sample(&self) {
-        let (mut samples, now_ms) = (self.samples.lock(), clock::now_ms());
-        if samples
-            .back()
-            .is_none_or(|last| !(0..MINUTE_MS).contains(&(now_ms - last.at_ms)))
-        {
-            samples.retain(|sample| (0..=DAY_MS + MINUTE_MS).contains(&(now_ms - sample.at_ms)));
-            samples.push_back(Sample::take(self.usable_bytes()));
-            drop(samples);
-            // This notes the beginning of the new ones, also while nobody asks.
-            drop(self.alarms());
-        }
-    }
-
     /// Returns the alarms of the whole process, the critical ones first.
     #[must_use]
     pub fn alarms(&self) -> Vec<Alarm> {
@@ -240,17 +126,11 @@ impl Health {
         alarms.extend(alarms_of_counters(&self.samples.lock(), &now));
         alarms.sort_by(|first, second| first.severity.cmp(&second.severity));
         let mut times = self.alarm_times.lock();
-        times.retain(|name, _| alarms.iter().any(|alarm| alarm.name == *name));
+        times.retain(|name, _| alarms.iter().any(|alarm| alarm.name() == name));
         for alarm in &mut alarms {
-            alarm.since = Some(*times.entry(alarm.name.clone()).or_insert(now.at_ms));
+            alarm.since = Some(*times.entry(alarm.name().to_owned()).or_insert(now.at_ms));
         }
         alarms
-    }
-
-    /// Returns the free bytes for forecasts. A growing cache gives way before the disk is full.
-    fn usable_bytes(&self) -> u64 {
-        self.free_bytes()
-            .saturating_add(self.totals().mirrors.cached_bytes)
     }
 
     fn alarms_of_state(&self) -> Vec<Alarm> {
@@ -347,61 +227,6 @@ impl Health {
             .chain(alarms_of_certificates())
             .collect()
     }
-
-    /// Returns facts about the whole process.
-    #[must_use]
-    pub fn report(&self) -> NodeReport {
-        if let Some(front) = self.front() {
-            return front.report();
-        }
-        let mut samples = self.samples.lock().clone();
-        let now = Sample::take(0);
-        let room = self.usable_bytes().saturating_sub(self.disk_sizes().1);
-        // A shorter time says too little about a day.
-        let full_in_days = samples
-            .front()
-            .filter(|old| now.at_ms - old.at_ms >= HOUR_MS)
-            .and_then(|old| {
-                let hours = ((now.at_ms - old.at_ms) / HOUR_MS).unsigned_abs();
-                room.checked_div(
-                    old.free_bytes
-                        .saturating_sub(self.usable_bytes())
-                        .saturating_mul(24)
-                        / hours,
-                )
-            });
-        samples.retain(|sample| sample.at_ms >= now.at_ms - TREND_MS);
-        // The minute that has begun is shown too.
-        samples.push_back(now);
-        let traffic = samples
-            .iter()
-            .zip(samples.iter().skip(1))
-            .map(|(before, after)| TrafficReport {
-                at: after.at_ms,
-                received_bytes: after.received.saturating_sub(before.received),
-                sent_bytes: after.sent.saturating_sub(before.sent),
-            });
-        let groups = self.groups().into_iter();
-        let worst = groups.max_by_key(|group| group.wanted.saturating_sub(group.in_sync));
-        let (total_bytes, low_water_bytes) = self.disk_sizes();
-        NodeReport {
-            version: env!("CARGO_PKG_VERSION").to_owned(),
-            host_name: rustix::system::uname().nodename().to_string_lossy().into_owned(),
-            started_at: self.started_ms,
-            free_bytes: self.free_bytes(),
-            total_bytes,
-            low_water_bytes,
-            full_in_days,
-            used_bytes: self.disk_split(),
-            certificates: certificates().collect(),
-            copies: worst.map(|group| CopiesReport {
-                wanted: group.wanted,
-                in_sync: group.in_sync,
-            }),
-            traffic: traffic.collect(),
-            last_backup_at: self.totals().backups.last_backup_ms,
-        }
-    }
 }
 
 fn alarm_of_backups(backups: BackupHealth) -> Option<Alarm> {
@@ -492,13 +317,6 @@ fn lasts(samples: &VecDeque<Sample>, now: &Sample, holds: impl Fn(&Sample, &Samp
         return false;
     };
     holds(first, second) && holds(second, third) && holds(third, now)
-}
-
-fn certificates() -> impl Iterator<Item = CertificateReport> {
-    expiry::all().into_iter().map(|(file, expiry)| CertificateReport {
-        name: file.display().to_string(),
-        expires_at: expiry.expires_s.saturating_mul(1000),
-    })
 }
 
 fn alarms_of_certificates() -> impl Iterator<Item = Alarm> {
@@ -592,7 +410,17 @@ mod tests {
 
     fn names(samples: &[Sample], now: Sample) -> Vec<String> {
         let alarms = alarms_of_counters(&samples.iter().copied().collect(), &now);
-        alarms.into_iter().map(|alarm| alarm.name).collect()
+        alarms.into_iter().map(|alarm| alarm.kind.name).collect()
+    }
+
+    #[test]
+    fn an_alarm_of_an_older_node_is_known_to_count_jobs() {
+        for (name, counts_jobs) in [("FilegridJobsStuck", true), ("FilegridDiskLow", false)] {
+            let sent = serde_json::json!({"name": name, "severity": "warning", "text": ""});
+            let passed_on = serde_json::to_value(Alarm::deserialize(sent).unwrap()).unwrap();
+            assert_eq!(passed_on["name"], name);
+            assert_eq!(passed_on["countsJobs"], counts_jobs);
+        }
     }
 
     #[test]

@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use parking_lot::Mutex;
 
-use super::alarms::Sample;
+use super::samples::Sample;
 use super::{BackupHealth, JobCounts};
 use crate::limits::WRITE_AGE_MAX_MS;
 

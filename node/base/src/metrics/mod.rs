@@ -7,9 +7,11 @@ mod alarms;
 mod disk_split;
 mod health;
 mod histogram;
+mod node_report;
 mod openmetrics;
 mod remedies;
 mod replica_fault;
+mod samples;
 mod totals;
 
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,13 +21,14 @@ use parking_lot::Mutex;
 
 use crate::clock;
 
-pub use self::alarms::{Alarm, NodeReport};
+pub use self::alarms::Alarm;
 pub use self::disk_split::DiskCensus;
 pub use self::health::{
     ClusterHealth, FlowHealth, GroupHealth, Health, LogHealth, MirrorHealth, NO_RELAY, Outage, Shortage,
     UsageHealth, WebhookHealth,
 };
 pub use self::histogram::Histogram;
+pub use self::node_report::NodeReport;
 pub use self::openmetrics::{CONTENT_TYPE, text};
 pub use self::replica_fault::{RaisedFault, ReplicaFault};
 pub use self::totals::{BackupHealth, JobCounts};
