@@ -13,7 +13,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use filegrid_base::error::Error;
-use filegrid_tree::{AssociationId, FileContent, Row, TreePath, lookup};
+use filegrid_tree::{AssociationId, FileContent, TreePath};
 use parking_lot::Mutex;
 
 use crate::{NewContent, UploadTarget, log_unless_kept};
@@ -102,11 +102,7 @@ impl UploadTarget {
 
     /// Returns the version of the file, unless it is empty: a client resumes that at its first byte.
     fn version_with_bytes(&self) -> Result<Option<u64>, Error> {
-        let files = &self.files;
-        match lookup(files.store().view().as_ref(), files.association(), &self.path)? {
-            Some(Row::File(row)) if row.size > 0 => Ok(Some(row.version)),
-            _ => Ok(None),
-        }
+        Ok(self.file()?.filter(|row| row.size > 0).map(|row| row.version))
     }
 
     /// Makes the caller's upload the newest one of the account to the path.

@@ -12,7 +12,9 @@ use filegrid_base::error::Error;
 use filegrid_base::metrics;
 use filegrid_common::registry::Right;
 use filegrid_store::{InlineBlob, OpenFile, ResumableCommand, ResumableOp, ResumableUpload, StoreError};
-use filegrid_tree::{Command, FileContent, Id, NewFile, Precondition, Row, TreeError, TreePath, lookup};
+use filegrid_tree::{
+    Command, FileContent, FileRow, Id, NewFile, Precondition, Row, TreeError, TreePath, lookup,
+};
 
 use crate::gate::OwnChange;
 use crate::{CommitError, UploadRoom, UserFiles};
@@ -143,9 +145,14 @@ impl UploadTarget {
     ///
     /// The tree cannot be read.
     pub fn version(&self) -> Result<Option<u64>, Error> {
+        Ok(self.file()?.map(|row| row.version))
+    }
+
+    /// Returns the file at the path, whatever the rights of the account.
+    pub(crate) fn file(&self) -> Result<Option<FileRow>, Error> {
         let files = &self.files;
         match lookup(files.store().view().as_ref(), files.association(), &self.path)? {
-            Some(Row::File(row)) => Ok(Some(row.version)),
+            Some(Row::File(row)) => Ok(Some(row)),
             _ => Ok(None),
         }
     }

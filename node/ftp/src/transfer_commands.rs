@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use filegrid_base::error::Error;
 use filegrid_base::uring::Socket;
-use filegrid_files::{UploadStart, UploadTarget};
+use filegrid_files::UploadTarget;
 use filegrid_tree::TreePath;
 use rustls::server::ServerConfig;
 
@@ -115,25 +115,13 @@ impl Session {
             Ok(begun) => begun,
             Err(refusal) => return self.refuse_transfer(refusal),
         };
-        let turn = match base {
-            UploadBase::Nothing => None,
-            UploadBase::NewName | UploadBase::ResumePoint(_) | UploadBase::End => {
-                match upload.target.begin(UploadStart::Continue).await {
-                    Ok(turn) => Some(turn),
-                    Err(refusal) => return self.refuse_transfer(refusal.into()),
-                }
-            }
-        };
         let way = self.upload_direction();
         let wanted = upload.target.path.clone();
-        let target = upload.target.clone();
+        let (start, waiting) = (base.start(), &mut upload);
         // Only a client with a data connection replaces anything, and it must not send a byte before that is noted.
-        let begin = async || match turn {
-            Some(turn) => Ok(turn),
-            None => target.begin(UploadStart::Replace).await,
-        };
+        let begin = async move || Ok((waiting.target.begin(start).await?, waiting));
         let end = self
-            .transfer_after(begin, intro, way, async |turn, data, abort| {
+            .transfer_after(begin, intro, way, async |(turn, upload), data, abort| {
                 upload.run(data, base, &turn, abort).await
             })
             .await;

@@ -6,7 +6,7 @@ use filegrid_base::error::Error;
 use filegrid_base::metrics;
 use filegrid_files::{
     CommitError, ContinuedUpload, NewContent, OpenFile, ReceivedFile, SharedContent, Source, UploadRoom,
-    UploadTarget, UploadTurn, log_unless_kept,
+    UploadStart, UploadTarget, UploadTurn, log_unless_kept,
 };
 use filegrid_tree::{Precondition, TreeError, TreePath};
 
@@ -81,6 +81,14 @@ impl UploadBase {
             return Err(FtpReply::new(554, format!("The file has {} bytes", end.offset)).into());
         }
         Ok(Self::ResumePoint(Box::new(ResumePoint { offset, ..end })))
+    }
+
+    /// Returns what the upload does with the bytes at its path.
+    pub(super) fn start(&self) -> UploadStart {
+        match self {
+            Self::Nothing => UploadStart::Replace,
+            Self::NewName | Self::ResumePoint(_) | Self::End => UploadStart::Continue,
+        }
     }
 
     /// Returns true if the upload continues an interrupted one.
