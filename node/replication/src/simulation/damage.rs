@@ -68,18 +68,22 @@ impl Run {
         self.rest().await;
         self.switch_off(node, true).await;
         let repairs = || world.trace.count("repaired a damaged blob");
-        let before = repairs();
-        if let Some(record) = damage_blob(self.group().primary, damage)
+        let (before, primary) = (repairs(), self.group().primary);
+        if let Some(record) = damage_blob(primary, damage)
             && below(2) == 0
         {
             damage_first_batch(node, &record);
         }
         self.pass(Duration::from_millis(500)).await;
         self.switched_off.remove(&node);
-        self.wait("the primary has not repaired its blob", 6 * ANSWER_MAX, |_| {
-            repairs() > before
+        // After many bad blocks it gives way instead. Then it is a backup, which catches up when it finds the damage.
+        let reports = || world.trace.count("is damaged:");
+        let reported = reports();
+        self.wait("the primary has not repaired its blob", 6 * ANSWER_MAX, |run| {
+            repairs() > before || (run.group().primary != primary && reports() > reported)
         })
         .await?;
+        self.damaged_count += usize::from(self.group().primary != primary);
         self.clients.is_resting.set(false);
         Ok(())
     }

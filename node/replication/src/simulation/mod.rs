@@ -129,8 +129,9 @@ fn a_newer_replica_is_noticed_after_its_group_has_replaced_it() {
 #[test]
 #[ignore = "slow"]
 fn a_catch_up_keeps_the_bytes_that_the_primary_has_lost() {
-    // In the last seed the scrub finds the damage while the backup is away, and repairs it in a later round.
-    play_all(seeds(6).chain([139]), |seed| {
+    // In 139 the scrub finds the damage while the backup is away, and repairs it in a later round. In 33 the primary
+    // gives way before it has repaired the blob.
+    play_all(seeds(6).chain([33, 139]), |seed| {
         for damage in [Damage::ChangedBit, Damage::BadBlock] {
             assert_survives(seed, &[Fault::DecayOfPrimary(damage)]);
         }
