@@ -34,6 +34,35 @@ fn joined<'a>(some: &[&'a str], more: &[&'a str]) -> Vec<&'a str> {
 
 #[test]
 #[ignore = "needs curl"]
+fn curl_goes_on_after_a_refused_upload_over_tls() {
+    let server = ready();
+    server.put("/directory/export", b"monday");
+    let mut ftp = Ftp::login(&server);
+    let _unfinished = ftp.begin("STOR directory/export");
+    let file = directory(&server, "files").join("up");
+    std::fs::write(&file, b"tuesday").unwrap();
+    for (name, option) in [("directory", "--no-append"), ("directory/export", "--append")] {
+        let mut command = Command::new("curl");
+        command.args(["-sS", "--ssl-reqd", "-u", &format!("{NAME}:{PASSWORD}"), option]);
+        command
+            .arg("--cacert")
+            .arg(server.data().join("tls/self-made.pem"));
+        for name in [name, &format!("next{option}")] {
+            let url = format!("ftp://localhost:{}/{name}", server.port_of("ftp"));
+            command.arg("-T").arg(&file).arg(url);
+        }
+        let errors = String::from_utf8(run(&mut command).stderr).unwrap();
+        assert!(errors.contains("Failed FTP upload: 550"), "{option}: {errors}");
+        assert_eq!(
+            server.get(&format!("/next{option}")).text(),
+            "tuesday",
+            "{errors}"
+        );
+    }
+}
+
+#[test]
+#[ignore = "needs curl"]
 fn curl() {
     let server = ready();
     let files = directory(&server, "files");

@@ -142,7 +142,11 @@ fn a_broken_replacement_is_not_resumed_behind_the_old_bytes() {
         ftp.passive();
         assert!(ftp.expect(command, 550).contains("upload the whole file again"));
     }
+    for command in ["MFMT", "MDTM"] {
+        ftp.expect(&format!("{command} 20270105000000 export"), 550);
+    }
     ftp.upload("STOR export", b"tuesday");
+    ftp.expect("MFMT 20270105000000 export", 213);
     // Without a data connection, the client has replaced nothing.
     ftp.expect("STOR export", 425);
     ftp.upload("APPE export", b"!");

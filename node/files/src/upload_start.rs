@@ -3,7 +3,7 @@
 //! An upload that replaces a file leaves no part, so a client that resumes it is told the size of the old file, and
 //! would send its rest behind the old bytes. Therefore such an upload begins by storing a *note*: an empty resumable
 //! upload, which outlasts a kill and a failover. The note ends with the next version of the file, and until then the
-//! account cannot continue the file.
+//! account cannot continue the file or set its time.
 //!
 //! A node may notice the end of a session minutes after its client has sent the file again. If that session then left
 //! a part to resume, it would displace the newer part, or become the beginning of the next file with that name.
@@ -88,11 +88,16 @@ impl UploadTarget {
         Ok(is_kept)
     }
 
-    fn check_not_replacing(&self) -> Result<(), Error> {
+    /// Checks that the account may change the file, other than by replacing it.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Conflict`] if the account has not finished replacing the file.
+    pub fn check_not_replacing(&self) -> Result<(), Error> {
         let base = self.interrupted()?.and_then(|upload| upload.base);
         if base.is_some() && base == self.version_with_bytes()? {
             return Err(Error::Conflict(
-                "cannot continue the file: an upload that replaces it has not finished, so it still has its old \
+                "cannot change the file: an upload that replaces it has not finished, so it still has its old \
                  content; upload the whole file again"
                     .to_owned(),
             ));

@@ -34,6 +34,8 @@ pub(super) enum DataMode {
     None,
     /// Passive mode: the client connects to this listener.
     Passive(Listener),
+    /// The transfer was refused. Its listener stays open, but serves no transfer.
+    Refused { _listener: Listener },
     /// Active mode: the node connects to this address of the client.
     Active(SocketAddr),
 }
@@ -58,7 +60,7 @@ pub(super) async fn open(
 ) -> Result<Rc<Socket>, FtpReply> {
     let connected = async {
         match plan {
-            DataMode::None => Err(no_data_mode()),
+            DataMode::None | DataMode::Refused { .. } => Err(no_data_mode()),
             DataMode::Passive(listener) => accept(&listener, ends.peer, &settings.proxies).await,
             // The reply hides the cause, or clients could use the node as a port scanner.
             DataMode::Active(address) => Socket::connect(ends.local, address)

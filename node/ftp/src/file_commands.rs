@@ -153,8 +153,11 @@ impl Session {
     }
 
     async fn set_time(&self, mtime: i64, text: &str) -> Result<(), Error> {
-        let path = self.path(text)?;
-        self.files()?.change(Command::SetTime { path, mtime }).await?;
+        let target = self.upload_target(self.path(text)?)?;
+        // lftp may take an old file of equal size for its own. With the new time, no mirror would send it again.
+        target.check_not_replacing()?;
+        let path = target.path;
+        target.files.change(Command::SetTime { path, mtime }).await?;
         Ok(())
     }
 

@@ -396,7 +396,7 @@ impl Session {
         if let Some(reply) = self.state.check_data_protection(command) {
             return Ok(self.refuse_transfer(reply.into()));
         }
-        if matches!(self.data_mode, DataMode::None) {
+        if matches!(self.data_mode, DataMode::None | DataMode::Refused { .. }) {
             return Ok(data_connection::no_data_mode().into());
         }
         relay.send_command(line).await?;

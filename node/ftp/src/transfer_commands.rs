@@ -182,8 +182,14 @@ impl Session {
     }
 
     /// Drops the planned data connection of a refused transfer; returns `done` unchanged.
+    ///
+    /// curl begins its TLS handshake before it reads the reply. After a reset it would take that reply for the next.
     pub(super) fn refuse_transfer(&mut self, done: CommandResult) -> CommandResult {
-        self.data_mode = DataMode::None;
+        if let DataMode::Passive(listener) = std::mem::take(&mut self.data_mode)
+            && self.state.is_protected()
+        {
+            self.data_mode = DataMode::Refused { _listener: listener };
+        }
         done
     }
 
@@ -234,6 +240,8 @@ impl Session {
         work: impl AsyncFnOnce(T, &mut DataConnection, &Abort) -> Result<(), Error>,
     ) -> Result<(), CommandResult> {
         let (socket, tls) = self.open_data(way, abort).await?;
+        // As in `refuse_transfer`, a refusal must not reset a TLS handshake.
+        self.lingering_data = tls.is_some().then(|| Rc::clone(&socket));
         let begun = begin().await?;
         let ftp = Rc::clone(&self.ftp);
         let (via, listed, files) = (self.protocol().into(), self.handle.listed(), self.files()?);
