@@ -1,4 +1,4 @@
-//! Samples of the counters, one for each minute of the last day. Alarms and reports take their rates from them.
+//! Samples of the counters for each minute of the last day, from which alarms and reports take rates.
 
 use super::{ClientProtocol, Counter, Counters, Health, LoginOutcome, total, total_via};
 use crate::clock;
