@@ -317,6 +317,8 @@ mod tests {
         let others = MemoryMachine::default();
         let second = start(&other, &others).await.unwrap();
         let address = format!("127.0.0.1:{}", second.port().unwrap());
+        // Unlike a proposal, a change of the members does not wait for the election after the restart.
+        first.member().read_barrier().await.unwrap();
         first
             .member()
             .change(MembersChange::AddLearner(2, address))
