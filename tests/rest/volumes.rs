@@ -127,6 +127,30 @@ fn an_upload_waits_for_the_space_of_deleted_small_files() {
 
 #[test]
 #[ignore = "needs loop, mkfs.ext4, root"]
+fn an_upload_above_the_low_water_mark_gets_the_space_of_one_camera_in_twelve() {
+    let site = Site::start("mkfs.ext4", &[]);
+    let (server, bytes) = (&site.server, random_bytes(100_000, 1));
+    let names = Vec::from_iter((0..1980).map(|number| format!("{}/{number}", number % 12)));
+    // Longer forms would leave more garbage at the ends of the segments.
+    for round in names.chunks(3) {
+        let files = Vec::from_iter(round.iter().map(|name| ("f", name.as_str(), &bytes[..])));
+        assert_eq!(server.upload(&files, None).status, 200);
+    }
+    server.call("/api/delete", json!({"Filelist": ["/0"]}));
+    server.empty_bin();
+    poll(|| site.used_mib("garbage") >= 15);
+    // That is 4 MiB too little for the upload.
+    site.volume.leave_free(44);
+    let large = random_bytes(16 << 20, 2);
+    // On a busy machine, the copies may take longer than one upload waits.
+    until(200, || server.upload(&[("f", "large", &large)], None));
+    for name in names.iter().skip(1).step_by(12) {
+        assert!(server.get(&format!("/{name}")).body == bytes);
+    }
+}
+
+#[test]
+#[ignore = "needs loop, mkfs.ext4, root"]
 fn bins_give_way_to_bytes_that_arrive_and_not_to_announced_ones() {
     let site = Site::start("mkfs.ext4", &[]);
     let (server, bytes) = (&site.server, random_bytes(2 << 20, 1));

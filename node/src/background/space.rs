@@ -72,6 +72,7 @@ impl Background {
             committer.set_low_on_space(is_low);
             committer.set_awaits_space(is_awaited);
             committer.set_space_short(is_short);
+            committer.set_space_wanted(returnable.wanted_by_uploads().is_some());
             let unshipped_max_bytes = self.context.config.raw.unshipped_max_mib.saturating_mul(1 << 20);
             self.store.check_room_for_pictures(committer, unshipped_max_bytes);
         }

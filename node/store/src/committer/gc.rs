@@ -69,6 +69,12 @@ pub async fn collect_garbage(committer: &Rc<Committer>, run: u64) -> Result<(), 
     }
 }
 
+/// Returns the garbage below which a segment of `bytes` is never compacted.
+fn gain_min_bytes(bytes: u64) -> u64 {
+    // Copies leave padding and the end of their segment unused, so a smaller gain would repeat for ever.
+    (2 * BATCH_TARGET_BYTES as u64).min(bytes / 2)
+}
+
 impl Committer {
     /// Removes the files of large blobs that no row refers to and nobody pins.
     ///
@@ -185,17 +191,6 @@ impl Committer {
         all > 2 * self.live.borrow().values().sum::<u64>()
     }
 
-    /// Returns the garbage from which a segment of `bytes` is compacted while space is short.
-    fn gain_min_bytes(&self, bytes: u64) -> u64 {
-        let worthwhile_bytes = if self.space.is_low.get() {
-            0
-        } else {
-            bytes / GAIN_MIN_PART
-        };
-        // Copies leave padding and the end of their segment unused, so a smaller gain would repeat for ever.
-        worthwhile_bytes.max(2 * BATCH_TARGET_BYTES as u64).min(bytes / 2)
-    }
-
     /// Returns the live bytes below which a segment is compacted: half of it, or most if space is short.
     fn live_max_bytes(&self, segment: &SegmentInfo) -> u64 {
         let bytes = u64::from(segment.bytes);
@@ -203,7 +198,9 @@ impl Committer {
         if !self.log.is_space_short() || self.log.ready_bytes() < 2 * bytes {
             return bytes / 2;
         }
-        bytes - self.gain_min_bytes(bytes)
+        let is_urgent = self.space.is_low.get() || self.space.is_wanted.get();
+        let worthwhile_bytes = if is_urgent { 0 } else { bytes / GAIN_MIN_PART };
+        bytes - gain_min_bytes(bytes).max(worthwhile_bytes)
     }
 
     /// Returns the segments that can be recycled, and the one that compaction should empty.
@@ -219,7 +216,7 @@ impl Committer {
         self.log.each_sealed(&mut |segment| {
             let bytes = live.get(&segment.segment).copied().unwrap_or(0);
             let gain = u64::from(segment.bytes).saturating_sub(bytes);
-            if gain > self.gain_min_bytes(segment.bytes.into())
+            if gain > gain_min_bytes(segment.bytes.into())
                 && segment.generation < applied
                 && (bytes == 0 || !compacted.contains(&segment.generation))
                 && self.shipping.has(self.log.last_sequence(&segment))

@@ -12,11 +12,13 @@ pub(super) struct SpaceState {
     pub(super) is_low: Cell<bool>,
     /// True if uploads wait meanwhile, because logs and bins may return enough.
     pub(super) is_awaited: Cell<bool>,
+    /// True while an upload waits for more space than is free above the low-water mark.
+    pub(super) is_wanted: Cell<bool>,
     /// True if the last check has found a segment to recycle or to compact.
     pub(super) has_garbage: Cell<bool>,
     /// True if the last run has found blobs of deleted files to remove.
     pub(super) is_removing: Cell<bool>,
-    /// Bytes of full segments that compaction would return while space is short, as of that check.
+    /// Bytes of full segments that compaction would return for an upload that waits, as of that check.
     pub(super) garbage_bytes: Cell<u64>,
 }
 
@@ -32,6 +34,14 @@ impl Committer {
     pub fn set_awaits_space(&self, awaits: bool) {
         if self.space.is_awaited.replace(awaits) {
             self.log.wake();
+        }
+    }
+
+    /// Makes compaction take small gains too while `is_wanted` is true: an upload waits for space.
+    pub fn set_space_wanted(&self, is_wanted: bool) {
+        if self.space.is_wanted.replace(is_wanted) != is_wanted {
+            self.recheck_segments.set(true);
+            self.space.has_garbage.set(true);
         }
     }
 
