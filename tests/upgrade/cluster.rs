@@ -412,6 +412,8 @@ fn the_cluster_version_is_raised_only_after_the_upgrade() {
 
     cluster.replace_member(2, new);
     cluster.replace_member(3, new);
+    // While the members elect a leader, their refusal cannot name a node.
+    cluster.wait_for_levels(["0.5", "0.6", "0.6", "0.6", "0.6", "0.5"]);
     let old_node = format!("node {} still runs version 0.5", cluster.node_id(1));
     cluster.refuses_to_raise(&old_node);
     cluster.replace("node-2", new);
