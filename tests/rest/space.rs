@@ -15,6 +15,21 @@ fn make_space_short(server: &mut Server) {
     server.start_again();
 }
 
+/// Uploads `count` pictures into twelve directories in turn, and returns their names.
+pub(super) fn upload_from_twelve_cameras(
+    server: &Server,
+    count: usize,
+    per_form: usize,
+    bytes: &[u8],
+) -> Vec<String> {
+    let names = Vec::from_iter((0..count).map(|number| format!("{}/{number}", number % 12)));
+    for round in names.chunks(per_form) {
+        let files = Vec::from_iter(round.iter().map(|name| ("f", name.as_str(), bytes)));
+        assert_eq!(server.upload(&files, None).status, 200);
+    }
+    names
+}
+
 fn segment_count(server: &Server) -> usize {
     let count = |log| {
         std::fs::read_dir(server.data().join(log).join("log"))
@@ -96,13 +111,7 @@ fn no_upload_is_confirmed_after_the_logs_were_removed() {
 fn a_full_disk_gets_the_space_of_one_camera_in_twelve() {
     let mut server = Server::start_with(&SETTINGS);
     let bytes = random_bytes(100_000, 1);
-    let names: Vec<_> = (0..12 * 250)
-        .map(|number| format!("{}/{number}", number % 12))
-        .collect();
-    for round in names.chunks(12) {
-        let files = Vec::from_iter(round.iter().map(|name| ("f", name.as_str(), &bytes[..])));
-        assert_eq!(server.upload(&files, None).status, 200);
-    }
+    let names = upload_from_twelve_cameras(&server, 12 * 250, 12, &bytes);
     let before = segment_count(&server);
     server.call("/api/delete", json!({"Filelist": ["/0"]}));
     server.empty_bin();

@@ -9,6 +9,8 @@ use filegrid_harness::process::{assert_success, run};
 use filegrid_harness::{Patience, Server, blobs, form, poll, poll_for, random_bytes, request, tus, until};
 use serde_json::{Value, json};
 
+use super::space::upload_from_twelve_cameras;
+
 /// A node whose `DATA` is a filesystem of 400 MiB.
 struct Site {
     volume: Volume,
@@ -129,13 +131,10 @@ fn an_upload_waits_for_the_space_of_deleted_small_files() {
 #[ignore = "needs loop, mkfs.ext4, root"]
 fn an_upload_above_the_low_water_mark_gets_the_space_of_one_camera_in_twelve() {
     let site = Site::start("mkfs.ext4", &[]);
-    let (server, bytes) = (&site.server, random_bytes(100_000, 1));
-    let names = Vec::from_iter((0..1980).map(|number| format!("{}/{number}", number % 12)));
+    let server = &site.server;
+    let bytes = random_bytes(100_000, 1);
     // Longer forms would leave more garbage at the ends of the segments.
-    for round in names.chunks(3) {
-        let files = Vec::from_iter(round.iter().map(|name| ("f", name.as_str(), &bytes[..])));
-        assert_eq!(server.upload(&files, None).status, 200);
-    }
+    let names = upload_from_twelve_cameras(server, 1980, 3, &bytes);
     server.call("/api/delete", json!({"Filelist": ["/0"]}));
     server.empty_bin();
     poll(|| site.used_mib("garbage") >= 15);

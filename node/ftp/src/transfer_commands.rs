@@ -117,7 +117,8 @@ impl Session {
         };
         let way = self.upload_direction();
         let wanted = upload.target.path.clone();
-        let (start, waiting) = (base.start(), &mut upload);
+        let start = base.start();
+        let waiting = &mut upload;
         // Only a client with a data connection replaces anything, and it must not send a byte before that is noted.
         let begin = async move || Ok((waiting.target.begin(start).await?, waiting));
         let end = self

@@ -68,11 +68,12 @@ impl Background {
         let is_awaited = wait.as_mut().is_some_and(|wait| wait.continues(now, is_hopeful));
         self.space_wait.set(wait);
         let is_short = returnable.wanted_bytes().is_some() || free_bytes < self.short_bytes();
+        let is_wanted = returnable.wanted_by_uploads().is_some();
         for (_, committer) in self.committers.iter() {
             committer.set_low_on_space(is_low);
             committer.set_awaits_space(is_awaited);
             committer.set_space_short(is_short);
-            committer.set_space_wanted(returnable.wanted_by_uploads().is_some());
+            committer.set_space_wanted(is_wanted);
             let unshipped_max_bytes = self.context.config.raw.unshipped_max_mib.saturating_mul(1 << 20);
             self.store.check_room_for_pictures(committer, unshipped_max_bytes);
         }

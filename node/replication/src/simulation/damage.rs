@@ -68,7 +68,8 @@ impl Run {
         self.rest().await;
         self.switch_off(node, true).await;
         let repairs = || world.trace.count("repaired a damaged blob");
-        let (before, primary) = (repairs(), self.group().primary);
+        let before = repairs();
+        let primary = self.group().primary;
         if let Some(record) = damage_blob(primary, damage)
             && below(2) == 0
         {

@@ -73,7 +73,8 @@ fn upload_and_move(life: &mut Life, rows: &MemoryStore) -> Rc<Body> {
 fn each_state_of_the_tree_during_a_compaction_leads_to_the_copies() {
     for durability in [Durability::Commit, Durability::Relaxed] {
         for lost in 0..4 {
-            let (disk, rows) = (SimDisk::new(1, Faults::default()), MemoryStore::default());
+            let disk = SimDisk::new(1, Faults::default());
+            let rows = MemoryStore::default();
             let options = LogOptions {
                 durability,
                 ..OPTIONS
