@@ -13,7 +13,7 @@ use tempfile::TempDir;
 
 use crate::targets::messages::{create, node};
 use crate::targets::mirrors::get;
-use crate::targets::partner_faults::outcome;
+use crate::targets::partner_faults::{leave_and_log_in, outcome};
 use crate::targets::partners::{open, read};
 
 const SERVER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/targets/odd_sftp_server.py");
@@ -136,6 +136,19 @@ fn only_refusals_of_the_credentials_fail_the_login() {
             assert_eq!(outcome(&connected), expected, "{oddity}: {connected:?}");
         });
         assert_eq!(server.count("password"), passwords, "{oddity}");
+    }
+}
+
+#[test]
+#[ignore = "needs python3, python:paramiko"]
+fn a_login_counts_although_its_operation_has_ended() {
+    for (password, expected) in [("secret", "done"), ("wrong", "login")] {
+        let server = OddServer::start("none", b"");
+        let next = run_clients(async {
+            let partner = open(&server.target, &json!({"password": password}));
+            leave_and_log_in(&*partner, || server.count("password") > 0).await
+        });
+        assert_eq!((next, server.count("password")), (expected, 1));
     }
 }
 

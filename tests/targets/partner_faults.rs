@@ -257,6 +257,28 @@ fn operations_share_few_connections_and_one_refused_login() {
     }
 }
 
+/// Leaves a login once the server has the credentials, as a job that ends does. Returns the outcome of the next one.
+pub(super) async fn leave_and_log_in(partner: &dyn Partner, has_arrived: impl Fn() -> bool) -> &'static str {
+    let arrived = async {
+        while !has_arrived() {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = arrived => {}
+        _ = partner.connect() => {}
+    }
+    outcome(&partner.connect().await)
+}
+
+#[test]
+fn a_refusal_counts_although_its_operation_has_ended() {
+    let (partner, requests) = ftp(&[("USER", "530 Login incorrect.")]);
+    let next = block_on(leave_and_log_in(&*partner, || requests.count("USER") > 0));
+    assert_eq!((next, requests.count("USER")), ("login", 1));
+}
+
 #[test]
 fn only_the_reply_of_the_ftp_server_ends_a_download() {
     let (partner, requests) = ftp(&[]);

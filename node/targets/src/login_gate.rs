@@ -5,10 +5,12 @@
 //! and rotating the secrets key does not.
 
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use filegrid_auth::RegistryCache;
 use filegrid_base::clock;
 use filegrid_common::registry::Resource;
+use filegrid_common::tasks;
 use filegrid_store::{Consumer, EventLog};
 use filegrid_tree::AssociationId;
 use parking_lot::Mutex;
@@ -18,6 +20,9 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::{ErrorCause, TargetError, Targets};
+
+/// Time after a failed login in which no other is tried. Servers block clients that fail too often.
+const FAILED_PAUSE: Duration = Duration::from_secs(2);
 
 /// Refused login of a target, after which no login has succeeded.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -66,7 +71,7 @@ impl LoginRecord {
     }
 }
 
-/// Lock that is held during a login. It contains the last failure that was no refusal.
+/// Lock that is held during a login. It contains the last failure that no [`LoginRecord`] has.
 type LoginTurn = tokio::sync::Mutex<Option<(Instant, TargetError)>>;
 
 /// State of the logins at a target, for all its revisions and associations.
@@ -144,11 +149,6 @@ impl LoginGate {
         self.target.as_ref().map(|(_, logins)| &**logins)
     }
 
-    /// Returns true if the gate decides when a login with this error is repeated.
-    pub(crate) fn remembers(&self, error: &TargetError) -> bool {
-        error.cause == ErrorCause::Login && self.target.is_some()
-    }
-
     /// Returns true if no login has succeeded since the last refusal.
     pub(crate) fn has_fault(&self) -> bool {
         self.logins()
@@ -207,32 +207,39 @@ impl LoginGate {
     }
 
     /// Runs a login if it is permitted, after all earlier ones have ended.
-    pub(crate) async fn log_in<T>(
+    ///
+    /// A login that has begun runs to its end even if the future is dropped, because the server counts it too.
+    pub(crate) async fn log_in<T: Send + 'static>(
         &self,
-        login: impl Future<Output = Result<T, TargetError>>,
+        login: impl Future<Output = Result<T, TargetError>> + Send + 'static,
     ) -> Result<T, TargetError> {
         let begun = Instant::now();
-        let mut failure = self.turn.lock().await;
+        let mut failure = Arc::clone(&self.turn).lock_owned().await;
         self.check()?;
-        // Otherwise each association would wait for the timeouts of all others.
+        // This includes a failure during the wait. Otherwise each association would wait for the timeouts of all others.
         if let Some((at, error)) = &*failure
-            && *at > begun
+            && begun < *at + FAILED_PAUSE
         {
             return Err(error.clone());
         }
-        let result = login.await;
-        match &result {
-            Ok(_) => self.note_success(),
-            Err(error) if error.cause == ErrorCause::Login => {
-                // No association has the health of such a target.
-                if let Some(logins) = self.logins().filter(|logins| logins.owner.is_nil()) {
-                    tracing::warn!(id = %logins.id, cause = error.text, "a target of the operator has stopped");
+        let gate = self.clone();
+        let task = tasks::spawn(async move {
+            let result = login.await;
+            match (&result, gate.logins()) {
+                (Ok(_), _) => gate.note_success(),
+                (Err(error), Some(logins)) if error.cause == ErrorCause::Login => {
+                    // No association has the health of such a target.
+                    if logins.owner.is_nil() {
+                        tracing::warn!(id = %logins.id, cause = error.text, "a target of the operator has stopped");
+                    }
+                    gate.note_refusal(&error.text);
                 }
-                self.note_refusal(&error.text);
+                (Err(error), _) => *failure = Some((Instant::now(), error.clone())),
             }
-            Err(error) => *failure = Some((Instant::now(), error.clone())),
-        }
-        result
+            result
+        });
+        task.await
+            .unwrap_or_else(|_| Err(TargetError::temporary("the node is stopping")))
     }
 }
 

@@ -21,8 +21,6 @@ use crate::{ErrorCause, TargetError};
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Timeout of connection and login. Servers answer a wrong password slowly.
 const LOGIN_TIMEOUT: Duration = OUTBOUND_TIMEOUT.saturating_mul(3);
-/// Time after a failed login in which no other is tried. Servers block clients that fail too often.
-const FAILED_PAUSE: Duration = Duration::from_secs(2);
 
 /// Connections to a server, at most `maxConnections`.
 pub(super) struct FtpPool {
@@ -34,19 +32,12 @@ pub(super) struct FtpPool {
     idle: Mutex<Vec<(Instant, FtpSession)>>,
     /// True once a task closes idle connections.
     has_reaper: AtomicBool,
-    /// Held during a login, so that waiting operations share its failure.
-    logins: tokio::sync::Mutex<LoginState>,
-}
-
-#[derive(Default)]
-struct LoginState {
-    failure: Option<(Instant, TargetError)>,
     /// True if the server sends too few tickets for TLS 1.3.
     ///
     /// A session of TLS 1.2 can be resumed any number of times.
-    prefers_tls12: bool,
+    prefers_tls12: AtomicBool,
     /// True if the server has refused TLS 1.2.
-    lacks_tls12: bool,
+    lacks_tls12: AtomicBool,
 }
 
 /// Connection that one operation uses. It returns to the pool unless a reply is outstanding.
@@ -71,7 +62,8 @@ impl FtpPool {
             gate,
             idle: Mutex::default(),
             has_reaper: AtomicBool::new(false),
-            logins: tokio::sync::Mutex::default(),
+            prefers_tls12: AtomicBool::new(false),
+            lacks_tls12: AtomicBool::new(false),
         })
     }
 
@@ -103,45 +95,37 @@ impl FtpPool {
         self.idle.lock().pop().map(|(_, session)| session)
     }
 
-    async fn log_in(&self) -> Result<FtpSession, TargetError> {
-        let mut state = self.logins.lock().await;
-        if let Some((at, error)) = &state.failure
-            && at.elapsed() < FAILED_PAUSE
-            && !self.gate.remembers(error)
-        {
-            return Err(error.clone());
-        }
-        let mut opened = None;
-        if state.prefers_tls12 && !state.lacks_tls12 {
-            match self.open(&[&rustls::version::TLS12]).await {
+    async fn log_in(self: &Arc<Self>) -> Result<FtpSession, TargetError> {
+        let pool = Arc::clone(self);
+        self.gate.log_in(async move { pool.open().await }).await
+    }
+
+    /// Connects with the version of TLS that suits the server, and logs in.
+    async fn open(&self) -> Result<FtpSession, TargetError> {
+        if self.prefers_tls12.load(Ordering::Relaxed) && !self.lacks_tls12.load(Ordering::Relaxed) {
+            match self.open_with(&[&rustls::version::TLS12]).await {
                 Err(error) if error.is_permanent() && error.cause != ErrorCause::Login => {
-                    state.lacks_tls12 = true;
+                    self.lacks_tls12.store(true, Ordering::Relaxed);
                 }
                 Err(error) => {
                     // A server may refuse the version by closing the connection.
-                    state.prefers_tls12 = false;
-                    opened = Some(Err(error));
+                    self.prefers_tls12.store(false, Ordering::Relaxed);
+                    return Err(error);
                 }
-                session => opened = Some(session),
+                session => return session,
             }
         }
-        let opened = match opened {
-            Some(opened) => opened,
-            None => self.open(rustls::DEFAULT_VERSIONS).await,
-        };
-        state.failure = opened.as_ref().err().map(|error| (Instant::now(), error.clone()));
-        opened
+        self.open_with(rustls::DEFAULT_VERSIONS).await
     }
 
-    async fn open(&self, versions: &[&'static SupportedProtocolVersion]) -> Result<FtpSession, TargetError> {
+    async fn open_with(
+        &self,
+        versions: &[&'static SupportedProtocolVersion],
+    ) -> Result<FtpSession, TargetError> {
         let opened = FtpSession::open(&self.target, &self.password, &self.connector, versions);
-        let opened = Box::pin(opened);
-        let opened = async move {
-            timeout(LOGIN_TIMEOUT, opened)
-                .await
-                .unwrap_or_else(|_| Err(too_slow()))
-        };
-        self.gate.log_in(opened).await
+        timeout(LOGIN_TIMEOUT, Box::pin(opened))
+            .await
+            .unwrap_or_else(|_| Err(too_slow()))
     }
 }
 
@@ -168,7 +152,7 @@ impl Lease {
     /// Returns a connection whose next data connection can resume its TLS session.
     pub(super) async fn session_for_transfer(&mut self) -> Result<&mut FtpSession, TargetError> {
         if self.session.take_if(|session| session.lacks_tickets()).is_some() {
-            self.pool.logins.lock().await.prefers_tls12 = true;
+            self.pool.prefers_tls12.store(true, Ordering::Relaxed);
         }
         self.session().await
     }

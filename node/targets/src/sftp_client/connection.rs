@@ -7,11 +7,10 @@ use std::time::Duration;
 
 use filegrid_outbound::limits::OUTBOUND_TIMEOUT;
 use filegrid_outbound::{Connector, OutboundError};
-use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use russh::client::{self, DisconnectReason, Handle};
 use russh::keys::{Algorithm, HashAlg, PublicKeyOrCertificate, ssh_encoding};
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use super::algorithms::{no_common_algorithm, set_algorithms};
 use super::keys::ExpectedHostKey;
@@ -34,8 +33,6 @@ const MESSAGES_MAX_COUNT: usize = 1024;
 const READ_AHEAD_MAX_BYTES: usize = 2 * WINDOW_BYTES as usize;
 /// Interval of messages on a silent connection. After three without a reply it is closed.
 const KEEPALIVE: Duration = Duration::from_secs(20);
-/// Time after a failed login in which no other is tried. Servers block clients that fail too often.
-const FAILED_PAUSE: Duration = Duration::from_secs(2);
 
 /// Host key that a server has shown, as text for the setting `hostKey`.
 pub(crate) type SeenHostKey = Arc<Mutex<Option<String>>>;
@@ -49,13 +46,7 @@ pub(crate) struct SftpConnection {
     expected: Vec<ExpectedHostKey>,
     /// Host key of the last connection.
     pub(crate) seen: SeenHostKey,
-    state: tokio::sync::Mutex<ConnectionState>,
-}
-
-enum ConnectionState {
-    Closed,
-    Failed { at: Instant, error: TargetError },
-    Open(Arc<OpenSession>),
+    session: Arc<tokio::sync::Mutex<Option<Arc<OpenSession>>>>,
 }
 
 /// Session after the login.
@@ -115,41 +106,27 @@ impl SftpConnection {
             gate,
             expected: expected.unwrap_or_default(),
             seen: SeenHostKey::default(),
-            state: tokio::sync::Mutex::new(ConnectionState::Closed),
+            session: Arc::default(),
         }
     }
 
     /// Returns the session, and connects first if there is none.
-    pub(super) async fn session(&self) -> Result<Arc<OpenSession>, TargetError> {
+    pub(super) async fn session(self: &Arc<Self>) -> Result<Arc<OpenSession>, TargetError> {
         // All tasks wait for the same connection.
-        let mut state = self.state.lock().await;
-        match &*state {
-            // After a refusal, only a new login shows if the credentials work again.
-            ConnectionState::Open(session) if !session.requests.is_closed() && !self.gate.has_fault() => {
-                return Ok(Arc::clone(session));
-            }
-            ConnectionState::Failed { at, error }
-                if at.elapsed() < FAILED_PAUSE && !self.gate.remembers(error) =>
-            {
-                return Err(error.clone());
-            }
-            _ => {}
+        let mut shared = Arc::clone(&self.session).lock_owned().await;
+        // After a refusal, only a new login shows if the credentials work again.
+        shared.take_if(|session| session.requests.is_closed() || self.gate.has_fault());
+        if let Some(session) = &*shared {
+            return Ok(Arc::clone(session));
         }
-        let login: BoxFuture<'_, Result<OpenSession, TargetError>> = Box::pin(self.connect());
-        match self.gate.log_in(login).await {
-            Ok(session) => {
-                let session = Arc::new(session);
-                *state = ConnectionState::Open(Arc::clone(&session));
-                Ok(session)
-            }
-            Err(error) => {
-                *state = ConnectionState::Failed {
-                    at: Instant::now(),
-                    error: error.clone(),
-                };
-                Err(error)
-            }
-        }
+        let connection = Arc::clone(self);
+        let login = Box::pin(async move {
+            let session = Arc::new(connection.connect().await?);
+            *shared = Some(Arc::clone(&session));
+            // The others must wait until the gate has ended the fault, or they would log in again.
+            Ok((session, shared))
+        });
+        Ok(self.gate.log_in(login).await?.0)
     }
 
     async fn connect(&self) -> Result<OpenSession, TargetError> {
