@@ -244,13 +244,13 @@ fn notices_commands_for_an_old_version() {
 #[test]
 #[ignore = "slow"]
 fn notices_an_empty_disk_that_counts_for_the_lost_one() {
-    assert_noticed(0, Mistake::KeepReplicaId, &[Fault::LostDisk], NOT_LINEARIZABLE);
+    assert_noticed(1, Mistake::KeepReplicaId, &[Fault::LostDisk], NOT_LINEARIZABLE);
 }
 
 #[test]
 #[ignore = "slow"]
 fn notices_a_learner_that_becomes_primary() {
-    assert_noticed(0, Mistake::Break(Rule::OnlyInSyncLeads), &[Fault::Storm], "");
+    assert_noticed(5, Mistake::Break(Rule::OnlyInSyncLeads), &[Fault::Storm], "");
 }
 
 #[test]
@@ -295,7 +295,7 @@ fn notices_a_forgotten_promotion() {
 #[test]
 #[ignore = "slow"]
 fn notices_reads_that_trust_a_clock() {
-    assert_noticed(7, Mistake::TrustLease, &[Fault::Pause], NOT_LINEARIZABLE);
+    assert_noticed(3, Mistake::TrustLease, &[Fault::Pause], NOT_LINEARIZABLE);
 }
 
 #[test]
@@ -353,13 +353,13 @@ fn notices_a_resumed_catch_up_without_names() {
 #[test]
 #[ignore = "slow"]
 fn notices_a_journal_without_the_files_of_running_uploads() {
-    assert_noticed(0, Mistake::Break(Rule::NameOpenFiles), &[Fault::Kill], "");
+    assert_noticed(14, Mistake::Break(Rule::NameOpenFiles), &[Fault::Kill], "");
 }
 
 #[test]
 #[ignore = "slow"]
 fn notices_a_sync_that_overtakes_a_write() {
-    assert_noticed(0, Mistake::Break(Rule::SyncCoversWrites), &[Fault::Blackout], "");
+    assert_noticed(1, Mistake::Break(Rule::SyncCoversWrites), &[Fault::Blackout], "");
 }
 
 #[test]
@@ -390,7 +390,7 @@ fn notices_a_primary_that_keeps_its_role_with_a_sick_disk() {
 #[ignore = "slow"]
 fn notices_a_replica_that_does_not_know_its_missing_files() {
     assert_noticed(
-        0,
+        3,
         Mistake::Break(Rule::CountMissingFiles),
         &[Fault::LostFiles],
         sickness::UNREADABLE,
