@@ -27,13 +27,16 @@ pub fn mistyped_variables<T: Default + Serialize>(prefix: &str) -> Vec<String> {
     let known = toml::Table::try_from(T::default()).unwrap_or_default();
     let warning = |(name, _): (String, String)| {
         let written = name.strip_prefix(prefix)?.to_ascii_lowercase();
+        if known.contains_key(&written) {
+            return None;
+        }
         let distance = |key: &&String| strsim::damerau_levenshtein(&written, key);
         let is_near = |key: &&String| {
             let lacks_unit = key.strip_prefix(&written).is_some_and(|end| UNITS.contains(&end));
             lacks_unit || distance(key) <= if key.len() < 8 { 1 } else { 2 }
         };
-        let nearest = known.keys().filter(is_near).min_by_key(distance);
-        let meant = nearest.filter(|key| **key != written)?.to_ascii_uppercase();
+        let nearest = known.keys().filter(is_near).min_by_key(distance)?;
+        let meant = nearest.to_ascii_uppercase();
         Some(format!(
             "ignoring {name}, which is not a setting; did you mean {prefix}{meant}?"
         ))
