@@ -10,9 +10,9 @@ use super::reader::read;
 use crate::disk::sim::{Faults, Random, SimDisk};
 use crate::kv::MemoryStore;
 use crate::limits::{BATCH_TARGET_BYTES, INLINE_MAX_BYTES, PICTURE_MAX_BYTES};
-use crate::log::LogOptions;
+use crate::log::{Durability, LogOptions};
 use crate::simulation::life::{Life, OPTIONS, association};
-use crate::{StoreError, sha256_of};
+use crate::{JobRecord, StagedFiles, StoreError, sha256_of};
 
 const PICTURE_BYTES: usize = 300_000;
 
@@ -162,6 +162,41 @@ fn a_large_upload_fails_with_any_write_or_flush_and_is_whole_after_a_power_cut()
             assert_eq!(run(cutting), None, "the power has failed in operation {number}");
         }
     });
+}
+
+#[test]
+fn jobs_that_share_a_failed_sync_of_a_relaxed_log_all_fail() {
+    let run = |fail_at| {
+        let disk = SimDisk::new(1, Faults::default());
+        let options = LogOptions {
+            durability: Durability::Relaxed,
+            ..OPTIONS
+        };
+        let mut life = Life::open_with(&disk, &MemoryStore::default(), options).unwrap();
+        life.pool.run_until_stalled();
+        let client = life.shared.client();
+        let commit = async |name| {
+            let command = Command::MakeDir {
+                path: TreePath::parse(name).unwrap(),
+                parents: false,
+                existing_ok: false,
+            };
+            let source = Protocol::Api.into();
+            let files = StagedFiles::default();
+            let done = client.commit_job(association(0), source, vec![command], files, JobRecord::default());
+            done.await.is_ok()
+        };
+        disk.set_faults(Faults {
+            fail_at,
+            ..Faults::default()
+        });
+        let acknowledged = life.pool.run_until(join_all(["/a", "/b"].map(commit)));
+        (acknowledged, disk.operations())
+    };
+    let (acknowledged, count) = run(None);
+    assert_eq!(acknowledged, [true, true]);
+    // The last operation is the sync.
+    assert_eq!(run(Some(count)).0, [false, false]);
 }
 
 #[test]
