@@ -257,7 +257,7 @@ fn operations_share_few_connections_and_one_refused_login() {
     }
 }
 
-/// Leaves a login once the server has the credentials, as a job that ends does. Returns the outcome of the next one.
+/// Leaves a login once the server has the credentials, and returns the outcome of the next one.
 pub(super) async fn leave_and_log_in(partner: &dyn Partner, has_arrived: impl Fn() -> bool) -> &'static str {
     let arrived = async {
         while !has_arrived() {

@@ -216,7 +216,7 @@ impl LoginGate {
         let begun = Instant::now();
         let mut failure = Arc::clone(&self.turn).lock_owned().await;
         self.check()?;
-        // This includes a failure during the wait. Otherwise each association would wait for the timeouts of all others.
+        // A failure during the wait counts too, or each association would wait for the timeouts of all others.
         if let Some((at, error)) = &*failure
             && begun < *at + FAILED_PAUSE
         {
