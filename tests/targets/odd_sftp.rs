@@ -227,6 +227,25 @@ fn a_refused_password_is_sent_once_for_all_jobs_of_a_target() {
 
 #[test]
 #[ignore = "needs python3, python:paramiko"]
+fn a_refusal_during_a_stop_outlasts_it() {
+    let server = OddServer::start("slow-reply", b"");
+    let mut node = node();
+    let id = create(&node, &server.target, &json!({"password": "wrong"}));
+    node.put("/out/pay.xml", b"x");
+    let settings = json!({"from": {"path": "/out"}, "to": {"target": id, "path": "/in"}});
+    let flow = create_job(&node, "/flows", &settings);
+    poll_eq!(server.count("password"), 1);
+    node.stop_and_restart();
+    poll_eq!(
+        get(&node, &format!("/targets/{id}"))["status"]["health"]["state"],
+        "stopped"
+    );
+    poll(|| get(&node, &flow)["disabledReason"].is_string());
+    assert_eq!(server.count("password"), 1);
+}
+
+#[test]
+#[ignore = "needs python3, python:paramiko"]
 fn a_server_may_require_compression() {
     let content = [random_bytes(100_000, 1), vec![0; 100_000]].concat();
     for oddity in ["zlib", "zlib@openssh.com"] {

@@ -13,6 +13,7 @@ import os
 import socket
 import sys
 import threading
+import time
 from pathlib import Path
 
 import paramiko
@@ -53,6 +54,8 @@ class Login(paramiko.ServerInterface):
 
     def check(self, method: str, is_right: bool) -> int:
         note(method)
+        if ODDITY == "slow-reply":
+            time.sleep(1)
         if ODDITY.endswith("drops") or (ODDITY == "drops-once" and self.is_first):
             self.connection.shutdown(socket.SHUT_RDWR)
         if method != self.steps[0] or not is_right:

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use filegrid_base::error::Error;
 use filegrid_common::registry::{Registry, ResourceKind};
-use filegrid_jobs::{Job, JobHealth, JobKey, JobKind, Supervisor, rows};
+use filegrid_jobs::{Job, JobHealth, JobKey, JobKind, Signal, Supervisor, rows};
 use filegrid_store::{Consumer, EventLog};
 use filegrid_targets::{LoginRecord, Targets};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::context::LifecycleContext;
 
@@ -17,6 +17,8 @@ use crate::context::LifecycleContext;
 const TRY_DELAY: Duration = Duration::from_secs(1);
 /// Interval of further logins while the server neither accepts nor refuses them.
 const RETRY_INTERVAL: Duration = Duration::from_secs(300);
+/// Time that a stop waits for a running login. Servers answer a wrong password slowly.
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Kind of job, with one job for each target that an association owns or uses.
 pub(crate) struct LoginKeeper {
@@ -108,10 +110,17 @@ impl JobKind for LoginKeeper {
             tokio::select! {
                 biased;
                 Ok(()) = records.changed() => {}
-                _ = job.next_signal() => return Ok(()),
+                signal = job.next_signal() => match signal {
+                    Signal::Stop => break,
+                    _ => return Ok(()),
+                },
                 () = try_logins(targets, key) => {}
             }
         }
+        // The next start would repeat a login whose refusal is not stored.
+        let _ = timeout(STOP_TIMEOUT, targets.wait_for_login(key.association, key.id)).await;
+        let record = records.borrow().clone();
+        keeper.store(key, &record).await
     }
 
     /// Removes the records of deleted targets. The supervisor would take those of the operator for deleted.

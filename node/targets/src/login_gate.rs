@@ -286,6 +286,14 @@ impl Targets {
         }
     }
 
+    /// Waits until a running login at a target has ended.
+    pub async fn wait_for_login(&self, association: AssociationId, target: Uuid) {
+        if let Some(logins) = self.find_logins(association, target) {
+            let turn = Arc::clone(&logins.unstored.lock().turn.1);
+            drop(turn.lock().await);
+        }
+    }
+
     /// Returns the record of a target and its changes, for storing them; `None` if the target is missing.
     #[must_use]
     pub fn watch_logins(
