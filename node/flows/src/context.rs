@@ -10,6 +10,7 @@ use filegrid_steps::StepRunner;
 use filegrid_store::{EventLog, StoreClient};
 use filegrid_targets::Targets;
 use filegrid_tree::AssociationId;
+use uuid::Uuid;
 
 /// Answer to the question whether the node has all files and jobs that an association had.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,7 +18,9 @@ pub enum DataAge {
     /// Nothing is missing.
     Current,
     /// The mirrors have not shown yet if the node has started from a backup.
-    Unchecked,
+    ///
+    /// Contains one of them that fails.
+    Unchecked(Option<Uuid>),
     /// Something is missing, for this reason.
     Older(String),
 }

@@ -136,6 +136,13 @@ impl FlowBoard {
             });
         }
         faults.extend(self.overdue.iter().cloned());
+        faults.extend(self.awaited_mirror.map(|id| {
+            let cause =
+                format!("the mirror {id} fails, and has not compared its objects since the node started");
+            let remedy =
+                "repair or disable that mirror; otherwise the flow continues an hour after the start";
+            Fault::new(Subject::Job, JobState::Failing, cause, remedy)
+        }));
         faults
     }
 

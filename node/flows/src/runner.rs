@@ -218,13 +218,15 @@ impl<'a> Runner<'a> {
             return Ok(true);
         }
         self.has_current_data = age == DataAge::Current;
-        let (is_held, reason) = match age {
-            DataAge::Current => (false, None),
+        let is_local = self.flow.plan.settings.to.target.is_none();
+        let (is_held, reason, mirror) = match age {
+            DataAge::Current => (false, None, None),
             // A name that only seems free would let a mirror replace the last copy of its file.
-            DataAge::Unchecked => (self.flow.plan.settings.to.target.is_none(), None),
-            DataAge::Older(reason) => (true, Some(reason)),
+            DataAge::Unchecked(failing) => (is_local, None, failing.filter(|_| is_local)),
+            DataAge::Older(reason) => (true, Some(reason), None),
         };
         self.job.status().stopped_reason = reason;
+        self.job.status().awaited_mirror = mirror;
         Ok(is_held)
     }
 

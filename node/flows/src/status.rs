@@ -4,6 +4,7 @@ use filegrid_base::page::Page;
 use filegrid_jobs::Fault;
 use filegrid_tree::TreePath;
 use serde::Serialize;
+use uuid::Uuid;
 
 use crate::destination::ShownDestination;
 use crate::job::FlowJobState;
@@ -18,6 +19,8 @@ use crate::stored_job::message;
 pub(crate) struct FlowBoard {
     pub(crate) queue: JobQueue,
     pub(crate) stopped_reason: Option<String>,
+    /// Failing mirror for which the flow waits after the start of the node.
+    pub(crate) awaited_mirror: Option<Uuid>,
     pub(crate) last_run_at: Option<i64>,
     pub(crate) next_run_at: Option<i64>,
     /// Failure of the last search.

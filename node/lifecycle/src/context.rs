@@ -15,7 +15,7 @@ use filegrid_targets::{FileAccess, Targets};
 use filegrid_tree::AssociationId;
 use tokio::sync::mpsc;
 
-use crate::mirrors::{is_checking_age, older_data_reason};
+use crate::mirrors::{Mirrors, awaited_mirrors, older_data_reason};
 use crate::saved_rounds::SavedRounds;
 use crate::target_work::TargetWork;
 
@@ -61,15 +61,20 @@ impl LifecycleContext {
     }
 
     /// Returns the parts that flows use.
-    pub(crate) fn for_flows(&self) -> FlowContext {
+    pub(crate) fn for_flows(&self, mirrors: &Mirrors) -> FlowContext {
         let context = self.clone();
+        let mirrors = mirrors.clone();
         let data_age = move |association| {
             // A comparison that ends between the two reads must not hide its result.
-            let is_checking = is_checking_age(&context, association);
+            let awaited = awaited_mirrors(&context, association);
+            let fails = |id: &_| {
+                let status = mirrors.status(association, *id);
+                status.is_ok_and(|status| status.last_error.is_some())
+            };
             Ok(match older_data_reason(&context, association)? {
                 Some(reason) => DataAge::Older(reason),
-                None if is_checking => DataAge::Unchecked,
-                None => DataAge::Current,
+                None if awaited.is_empty() => DataAge::Current,
+                None => DataAge::Unchecked(awaited.iter().map(|key| key.id).find(fails)),
             })
         };
         FlowContext {

@@ -191,7 +191,7 @@ impl Lifecycle {
         let recalls = Recalls::supervisor(&context);
         let (expectations, flows) = (
             Expectations::new(&context),
-            Flows::new(context.for_flows(), context.node),
+            Flows::new(context.for_flows(&mirrors), context.node),
         );
         let jobs = Self {
             context: context.clone(),

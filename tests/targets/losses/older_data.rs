@@ -1,6 +1,6 @@
 //! A node that starts from a backup destroys nothing that its mirrors have of the time after it.
 
-use filegrid_harness::poll;
+use filegrid_harness::{poll, poll_eq, poll_for};
 use object_store::ObjectStoreExt as _;
 use serde_json::json;
 
@@ -71,6 +71,28 @@ fn newer_objects_stop_flows_until_they_are_decided() {
     assert_eq!(office.node.get("/out/added").status, 404);
     assert!(office.ask("POST", &format!("{mirror}/recover")).status < 300);
     poll(|| office.node.get("/out/added").status == 200);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_flow_names_the_failing_mirror_for_which_it_waits() {
+    let mut office = Office::start();
+    let mirror = office.mirror(&office.target(""), "/", "copy");
+    let flow = json!({"from": {"path": "/in"}, "to": {"path": "/out"}, "after": "delete"});
+    let flow = format!("/flows/{}", create(&office.node, "/flows", &flow));
+    office.s3.kill();
+    office.node.stop_and_restart();
+    office.node.put("/in/a", b"a");
+    let health = || get(&office.node, &flow)["status"]["health"].take();
+    let cause = poll_for(health, |health| health["state"] == "failing")["cause"].to_string();
+    assert!(cause.contains(mirror.trim_start_matches("/mirrors/")), "{cause}");
+    assert_eq!(office.node.get("/out/a").status, 404);
+    assert_eq!(
+        office.send("PATCH", &mirror, &json!({"enabled": false})).status,
+        200
+    );
+    poll(|| office.node.get("/out/a").status == 200);
+    poll_eq!(health()["state"], "working");
 }
 
 #[test]

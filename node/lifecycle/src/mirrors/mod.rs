@@ -64,7 +64,7 @@ use self::status::Snapshot;
 use crate::context::LifecycleContext;
 
 pub use self::bucket::{BucketStatus, check_bucket_places, find_dependents};
-pub(crate) use self::conflicts::{is_checking_age, older_data_reason};
+pub(crate) use self::conflicts::{awaited_mirrors, older_data_reason};
 pub use self::rows::{ConflictKind, KnownObject, is_object_row, known_object, outdated_row};
 pub use self::saved::{SavedMirror, SavedObject};
 pub(crate) use self::settings::find_overlap_at;

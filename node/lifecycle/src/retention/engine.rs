@@ -25,7 +25,7 @@ use super::run::{RuleRun, complete_interrupted, create_run, stopped_rule, write}
 use super::schedule::Schedule;
 use super::settings::{RetentionAction, RetentionSettings};
 use crate::context::LifecycleContext;
-use crate::mirrors::is_checking_age;
+use crate::mirrors::awaited_mirrors;
 
 /// Pause after an error, and between two checks if a waiting rule may begin.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -252,7 +252,9 @@ impl<'c> RunQueue<'c> {
 
     /// Returns true while a run must wait, because its rule may be from a backup.
     fn is_held(&self, key: JobKey, requested: Option<&StoredRun>) -> bool {
-        requested.is_none() && !self.is_archive(key) && is_checking_age(self.context, key.association)
+        requested.is_none()
+            && !self.is_archive(key)
+            && !awaited_mirrors(self.context, key.association).is_empty()
     }
 
     fn is_archive(&self, key: JobKey) -> bool {
