@@ -253,7 +253,8 @@ impl Member {
     ///
     /// [`ProposeError::Unavailable`] if the member stops. The caller sets a timeout.
     pub async fn wait_applied(&self, entries: u64) -> Result<u64, ProposeError> {
-        let mut metrics = self.inner.raft.data_metrics();
+        // openraft publishes its partial reports earlier than this one, which `status` reads.
+        let mut metrics = self.inner.raft.metrics();
         let stopped = |_| ProposeError::Unavailable("the member is stopping".to_owned());
         let enough = metrics
             .wait_for(|data| data.last_applied.next_index() >= entries)
@@ -268,7 +269,7 @@ impl Member {
     ///
     /// [`ProposeError::Unavailable`] if the member stops. The caller sets a timeout.
     pub async fn wait_leader(&self) -> Result<u64, ProposeError> {
-        let mut metrics = self.inner.raft.server_metrics();
+        let mut metrics = self.inner.raft.metrics();
         let stopped = || ProposeError::Unavailable("the member is stopping".to_owned());
         let found = metrics.wait_for(|server| server.current_leader.is_some()).await;
         found.map_err(|_| stopped())?.current_leader.ok_or_else(stopped)

@@ -269,7 +269,11 @@ impl Member {
         let raft = &self.inner.raft;
         let error = match leadership::wait_for_reply(raft, raft.change_membership(change, is_retained)).await
         {
-            Some(Ok(_)) => return Ok(()),
+            Some(Ok(reply)) => {
+                // The reply can precede the status, on which the next change relies. A stop does not undo the change.
+                let _ = self.wait_applied(reply.log_id.index() + 1).await;
+                return Ok(());
+            }
             Some(Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(error)))) => match error {
                 ChangeMembershipError::InProgress(_) => return Err(in_progress()),
                 ChangeMembershipError::UncommittedLeaderLog(_) => return Err(no_majority()),
@@ -421,11 +425,10 @@ impl Member {
                 && members.any(|one| one.id == id && one.entries == Some(status.entries))
         });
         let _ = tokio::time::timeout(lease, settled).await;
-        let mut server = raft.server_metrics();
         for _ in 0..6 {
             // Ignore the reply: a successful election shows in the status.
             let _ = self.inner.carrier.call(&to, Method::ELECT, Bytes::new()).await;
-            let elected = server.wait_for(|server| server.current_leader == Some(id));
+            let elected = metrics.wait_for(|metrics| metrics.current_leader == Some(id));
             if tokio::time::timeout(lease / 2, elected).await.is_ok() {
                 return Ok(());
             }

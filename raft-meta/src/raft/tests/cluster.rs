@@ -341,6 +341,22 @@ async fn members_come_and_go() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_status_shows_a_change_of_members_as_soon_as_it_has_succeeded() {
+    let mut cluster = Cluster::new(1, Retention::default()).await;
+    let _listener = cluster.add_host(2).await;
+    let add = MembersChange::AddLearner(2, cluster.hosts[&2].address.to_string());
+    let member = cluster.member(cluster.leader().await);
+    for _ in 0..50 {
+        for (change, count) in [(add.clone(), 2), (MembersChange::Remove(2), 1)] {
+            member.change(change).await.unwrap();
+            let status = member.status();
+            assert_eq!((status.members.len(), status.applied), (count, status.entries));
+        }
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_is_not_there_does_not_vote() {
     let mut cluster = Cluster::new(1, Retention::default()).await;
     let leader = cluster.leader().await;
