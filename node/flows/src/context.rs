@@ -18,9 +18,7 @@ pub enum DataAge {
     /// Nothing is missing.
     Current,
     /// The mirrors have not shown yet if the node has started from a backup.
-    ///
-    /// Contains one of them that fails.
-    Unchecked(Option<Uuid>),
+    Unchecked,
     /// Something is missing, for this reason.
     Older(String),
 }
@@ -43,4 +41,6 @@ pub struct FlowContext {
     pub health: Arc<Health>,
     /// Returns the age of an association's data.
     pub data_age: Box<dyn Fn(AssociationId) -> Result<DataAge, Error> + Send + Sync>,
+    /// Returns a mirror that fails, and thus leaves an association's data unchecked.
+    pub failing_mirror: Box<dyn Fn(AssociationId) -> Option<Uuid> + Send + Sync>,
 }

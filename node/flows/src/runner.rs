@@ -204,25 +204,25 @@ impl<'a> Runner<'a> {
 
     /// Returns true while the flow may lack files and jobs that it had before, or have outdated settings.
     fn is_held(&mut self) -> Result<bool, Error> {
-        let registry = self.flow.context.registrar.registry();
-        if self.has_current_data && registry.removal_hold(self.flow.key.association).is_none() {
+        let context = &self.flow.context;
+        let key = self.flow.key;
+        let registry = context.registrar.registry();
+        if self.has_current_data && registry.removal_hold(key.association).is_none() {
             return Ok(false);
         }
-        let age = (self.flow.context.data_age)(self.flow.key.association)?;
+        let age = (context.data_age)(key.association)?;
         // The recovery ends right after it has disabled the flow, perhaps before the new settings are here.
-        let (present, key) = (self.flow.context.registrar.current(), self.flow.key);
-        if present
-            .resource(key.association, key.id)
-            .is_some_and(|flow| is_stopped_by_loss(flow))
-        {
+        let present = context.registrar.current();
+        let flow = present.resource(key.association, key.id);
+        if flow.is_some_and(|flow| is_stopped_by_loss(flow)) {
             return Ok(true);
         }
         self.has_current_data = age == DataAge::Current;
         let is_local = self.flow.plan.settings.to.target.is_none();
         let (is_held, reason, mirror) = match age {
-            DataAge::Current => (false, None, None),
             // A name that only seems free would let a mirror replace the last copy of its file.
-            DataAge::Unchecked(failing) => (is_local, None, failing.filter(|_| is_local)),
+            DataAge::Unchecked if is_local => (true, None, (context.failing_mirror)(key.association)),
+            DataAge::Current | DataAge::Unchecked => (false, None, None),
             DataAge::Older(reason) => (true, Some(reason), None),
         };
         self.job.status().stopped_reason = reason;

@@ -63,18 +63,22 @@ impl LifecycleContext {
     /// Returns the parts that flows use.
     pub(crate) fn for_flows(&self, mirrors: &Mirrors) -> FlowContext {
         let context = self.clone();
-        let mirrors = mirrors.clone();
         let data_age = move |association| {
             // A comparison that ends between the two reads must not hide its result.
             let awaited = awaited_mirrors(&context, association);
-            let fails = |id: &_| {
-                let status = mirrors.status(association, *id);
-                status.is_ok_and(|status| status.last_error.is_some())
-            };
             Ok(match older_data_reason(&context, association)? {
                 Some(reason) => DataAge::Older(reason),
                 None if awaited.is_empty() => DataAge::Current,
-                None => DataAge::Unchecked(awaited.iter().map(|key| key.id).find(fails)),
+                None => DataAge::Unchecked,
+            })
+        };
+        let context = self.clone();
+        let mirrors = mirrors.clone();
+        let failing_mirror = move |association| {
+            let awaited = awaited_mirrors(&context, association);
+            awaited.iter().map(|key| key.id).find(|id| {
+                let status = mirrors.status(association, *id);
+                status.is_ok_and(|status| status.last_error.is_some())
             })
         };
         FlowContext {
@@ -86,6 +90,7 @@ impl LifecycleContext {
             steps: Arc::clone(&self.steps),
             health: Arc::clone(&self.health),
             data_age: Box::new(data_age),
+            failing_mirror: Box::new(failing_mirror),
         }
     }
 

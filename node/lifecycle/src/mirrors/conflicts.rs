@@ -210,15 +210,18 @@ pub(crate) fn older_data_reason(
 /// Returns the mirrors that have still to show if the start of the node was from a backup.
 #[must_use]
 pub(crate) fn awaited_mirrors(context: &LifecycleContext, association: AssociationId) -> Vec<JobKey> {
-    let (view, started) = (context.client.view(), context.work.started);
+    let started = context.work.started;
+    if clock::now_us().abs_diff(started) >= COMPARISON_MAX_US {
+        return Vec::new();
+    }
+    let view = context.client.view();
     let is_checked = |key| {
         let progress = read_progress(view.as_ref(), key).ok().flatten();
         progress
             .is_some_and(|progress| progress.checked_start == started && !progress.phase().is_inspecting())
     };
-    let is_early = clock::now_us().abs_diff(started) < COMPARISON_MAX_US;
     let mirrors = running_mirrors(context, association).into_iter();
-    mirrors.filter(|key| is_early && !is_checked(*key)).collect()
+    mirrors.filter(|key| !is_checked(*key)).collect()
 }
 
 fn running_mirrors(context: &LifecycleContext, association: AssociationId) -> Vec<JobKey> {
