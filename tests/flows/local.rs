@@ -435,7 +435,7 @@ fn a_flow_has_the_root_and_needs_the_scopes_of_its_creator() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "takes minutes"]
 fn more_files_than_jobs_are_each_taken_once_across_kills() {
     const COUNT: usize = 10_500;
     let mut server = Server::start();

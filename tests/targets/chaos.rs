@@ -224,7 +224,7 @@ fn a_mirror_is_equal_after_kills_of_node_and_target() {
 }
 
 #[test]
-#[ignore = "needs curl, rclone"]
+#[ignore = "takes minutes; needs curl, rclone"]
 fn the_mirror_of_a_node_of_a_cluster_is_equal_after_kills() {
     with_node_of_cluster(|node, _| check(node, MemberPlace::Separate, 1000, 3));
 }

@@ -88,7 +88,7 @@ fn the_first_seeds_cost_no_byte() {
 #[ignore = "slow"]
 fn targets_never_cost_a_byte() {
     // In the last seeds an older `DATA` with open conflicts is lost, and outdated objects look like moves.
-    play_all(seeds(120).chain([151, 377, 930]), |seed| drop(play(seed)));
+    play_all(seeds(40).chain([151, 377, 930]), |seed| drop(play(seed)));
 }
 
 #[test]

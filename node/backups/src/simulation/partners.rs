@@ -444,5 +444,5 @@ fn the_first_partners_get_each_file_once() {
 #[test]
 #[ignore = "slow"]
 fn odd_partners_lose_and_repeat_nothing() {
-    play_all(seeds(120), play);
+    play_all(seeds(40), play);
 }

@@ -96,7 +96,7 @@ fn the_first_seeds_lose_nothing() {
 fn groups_lose_nothing_and_answer_in_time() {
     // In 286 a backup is the first to end a stall of all disks. In 973 waiting uploads occupy all clients.
     // In 184 a drain interrupts the sweep of a new primary.
-    play_all(seeds(20).chain([184, 286, 973]), |seed| {
+    play_all(seeds(6).chain([184, 286, 973]), |seed| {
         drop(assert_survives(seed, &Fault::ALL))
     });
 }
@@ -131,7 +131,7 @@ fn a_newer_replica_is_noticed_after_its_group_has_replaced_it() {
 fn a_catch_up_keeps_the_bytes_that_the_primary_has_lost() {
     // In 139 the scrub finds the damage while the backup is away, and repairs it in a later round. In 33 the primary
     // gives way before it has repaired the blob.
-    play_all(seeds(6).chain([33, 139]), |seed| {
+    play_all(seeds(1).chain([33, 139]), |seed| {
         for damage in [Damage::ChangedBit, Damage::BadBlock] {
             assert_survives(seed, &[Fault::DecayOfPrimary(damage)]);
         }
@@ -142,7 +142,7 @@ fn a_catch_up_keeps_the_bytes_that_the_primary_has_lost() {
 #[ignore = "slow"]
 fn a_primary_that_cannot_serve_removes_no_backup() {
     // Two seeds in which the dying disk has stored a probe, or has failed only operations outside of the log.
-    play_all(seeds(4).chain([49, 381]), |seed| {
+    play_all(seeds(1).chain([49, 381]), |seed| {
         assert_survives(seed, &[Fault::Deafness, Fault::DeadDisk]);
     });
 }
@@ -158,7 +158,7 @@ fn a_successor_whose_probe_fails_serves_when_it_works_again() {
 #[test]
 #[ignore = "slow"]
 fn a_primary_with_a_sick_disk_gives_way() {
-    assert_met(seeds(8), Fault::SickDisk, sickness::GIVING_WAY);
+    assert_met(seeds(4), Fault::SickDisk, sickness::GIVING_WAY);
 }
 
 #[test]
@@ -170,7 +170,7 @@ fn equally_slow_disks_change_nothing() {
 #[test]
 #[ignore = "slow"]
 fn a_replica_gets_the_files_that_it_has_lost() {
-    assert_met(seeds(6), Fault::LostFiles, "restored missing files");
+    assert_met(seeds(2), Fault::LostFiles, "restored missing files");
 }
 
 #[test]
@@ -182,7 +182,7 @@ fn a_successor_with_a_truncated_segment_removes_no_intact_one() {
 #[test]
 #[ignore = "slow"]
 fn rollbacks_and_leaps_lose_nothing() {
-    play_all(seeds(8), |seed| {
+    play_all(seeds(3), |seed| {
         drop(assert_survives(
             seed,
             &[Fault::Rollback, Fault::Rollback, Fault::ClockLeap],

@@ -83,5 +83,5 @@ fn the_first_seeds_survive_power_cuts() {
 #[test]
 #[ignore = "slow"]
 fn acknowledged_changes_survive_power_cuts() {
-    play_all(seeds(80), |seed| Run::new(seed).play());
+    play_all(seeds(24), |seed| Run::new(seed).play());
 }

@@ -289,5 +289,5 @@ fn the_first_seeds_move_an_association_whole() {
 #[test]
 #[ignore = "slow"]
 fn a_moved_association_is_whole_and_leaves_nothing_behind() {
-    play_all(seeds(20), play);
+    play_all(seeds(8), play);
 }

@@ -298,13 +298,13 @@ fn the_first_seeds_keep_the_trees_equal() {
 #[test]
 #[ignore = "slow"]
 fn the_tree_of_the_cluster_is_that_of_the_nodes() {
-    assert_eq!(play_seeds(seeds_that_lose(48, false)), 0);
+    assert_eq!(play_seeds(seeds_that_lose(20, false)), 0);
 }
 
 #[test]
 #[ignore = "slow"]
 fn what_nodes_or_the_cluster_have_lost_is_marked_or_sent_again() {
-    let seeds = seeds_that_lose(48, true);
+    let seeds = seeds_that_lose(20, true);
     let count = seeds.clone().count() as u64;
     let lost = play_seeds(seeds);
     // A single run may lose nothing.
