@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use filegrid_common::rpc::{
-    Dialer, Identity, ItemSender, Listener, Method, RpcError, Security, Service, Transport,
+    CallError, Dialer, Identity, ItemSender, Listener, Method, RpcError, Security, Service, Transport,
 };
 use futures::future::BoxFuture;
 use tempfile::TempDir;
@@ -239,7 +239,13 @@ async fn commands_survive_the_leader() {
         let by = if place % 2 == 0 { leader } else { other };
         assert_eq!(cluster.propose(by, &format!("command {place}")).await, place);
     }
+    let killed = cluster.member(other).destination(leader).unwrap();
     cluster.kill(leader).await;
+    // A command that enters the old connection before its end is noticed has an unknown outcome.
+    let transport = cluster.member(other).transport();
+    let probe = || transport.call(&killed, Method::STATUS, Bytes::new());
+    let noticed = async { while !matches!(probe().await, Err(CallError::Unreachable(_))) {} };
+    tokio::time::timeout(PATIENCE, noticed).await.unwrap();
     assert_eq!(cluster.propose(other, "after").await, 20);
     let next = cluster.leader().await;
     assert_ne!(next, leader);
