@@ -51,6 +51,10 @@ impl MembersError {
     fn no_such_member(id: u64) -> Self {
         Self::Refused(format!("there is no member {id}"))
     }
+
+    fn stopping<E>(_: E) -> Self {
+        Self::NotNow("the member is stopping".to_owned())
+    }
 }
 
 impl From<CallError> for MembersError {
@@ -346,8 +350,7 @@ impl Member {
             if id == status.id || entries.is_some_and(|entries| entries + NEARLY >= status.entries) {
                 return Ok(());
             }
-            let stopped = |_| MembersError::NotNow("the member is stopping".to_owned());
-            metrics.changed().await.map_err(stopped)?;
+            metrics.changed().await.map_err(MembersError::stopping)?;
         }
     }
 
@@ -413,8 +416,7 @@ impl Member {
         // The metrics lack an entry that Raft is still writing to the disk. This request waits behind that write.
         let raft = &self.inner.raft;
         let entries = raft.with_raft_state(|state| state.log_ids.last().next_index());
-        let stopped = |_| MembersError::NotNow("the member is stopping".to_owned());
-        let entries = entries.await.map_err(stopped)?;
+        let entries = entries.await.map_err(MembersError::stopping)?;
         // Nobody votes for a member that lacks an entry, and the outcome of an entry in flight would be unknown.
         let mut metrics = raft.metrics();
         let settled = metrics.wait_for(|metrics| {
@@ -429,8 +431,8 @@ impl Member {
             // Ignore the reply: a successful election shows in the status.
             let _ = self.inner.carrier.call(&to, Method::ELECT, Bytes::new()).await;
             let elected = metrics.wait_for(|metrics| metrics.current_leader == Some(id));
-            if tokio::time::timeout(lease / 2, elected).await.is_ok() {
-                return Ok(());
+            if let Ok(elected) = tokio::time::timeout(lease / 2, elected).await {
+                return elected.map(drop).map_err(MembersError::stopping);
             }
         }
         Err(MembersError::NotNow(format!("member {id} was not elected")))

@@ -363,6 +363,28 @@ async fn the_status_shows_a_change_of_members_as_soon_as_it_has_succeeded() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_status_shows_a_new_leader_as_soon_as_a_transfer_has_succeeded() {
+    let cluster = Cluster::new(2, Retention::default()).await;
+    for _ in 0..50 {
+        let old = cluster.leader().await;
+        let (member, new) = (cluster.member(old), 3 - old);
+        member.change(MembersChange::Transfer(new)).await.unwrap();
+        assert_eq!(member.status().leader, Some(new));
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_status_shows_the_leader_for_which_a_member_has_waited() {
+    for _ in 0..50 {
+        let cluster = Cluster::new(1, Retention::default()).await;
+        assert_eq!(cluster.member(1).wait_leader().await, Ok(1));
+        assert_eq!(cluster.member(1).status().leader, Some(1));
+        cluster.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_is_not_there_does_not_vote() {
     let mut cluster = Cluster::new(1, Retention::default()).await;
     let leader = cluster.leader().await;

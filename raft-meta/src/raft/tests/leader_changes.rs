@@ -179,6 +179,23 @@ fn a_transfer_waits_for_the_entry_that_the_leader_is_writing() {
     });
 }
 
+#[test]
+fn a_transfer_fails_if_the_leader_stops_before_the_election() {
+    play(0, async {
+        let (cluster, leader, followers) = start(3).await;
+        let old = cluster.member(leader).unwrap();
+        cluster.net.get().cut.insert(followers[0]);
+        let stop = async {
+            sleep(LEASE).await;
+            old.stop().await;
+        };
+        let (transferred, ()) = tokio::join!(old.change(MembersChange::Transfer(followers[0])), stop);
+        let stopping = MembersError::NotNow("the member is stopping".to_owned());
+        assert_eq!(transferred, Err(stopping));
+        cluster.stop().await;
+    });
+}
+
 /// Proposes a command in a task, and gives it the time to become an entry.
 async fn begin_proposal(
     member: Member,
