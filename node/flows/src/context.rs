@@ -17,8 +17,8 @@ use uuid::Uuid;
 pub enum DataAge {
     /// Nothing is missing.
     Current,
-    /// The mirrors have not shown yet if the node has started from a backup.
-    Unchecked,
+    /// These mirrors have not shown yet if the node has started from a backup.
+    Unchecked(Vec<Uuid>),
     /// Something is missing, for this reason.
     Older(String),
 }
@@ -41,6 +41,6 @@ pub struct FlowContext {
     pub health: Arc<Health>,
     /// Returns the age of an association's data.
     pub data_age: Box<dyn Fn(AssociationId) -> Result<DataAge, Error> + Send + Sync>,
-    /// Returns a mirror that fails, and thus leaves an association's data unchecked.
-    pub failing_mirror: Box<dyn Fn(AssociationId) -> Option<Uuid> + Send + Sync>,
+    /// Returns true if a mirror of an association fails.
+    pub is_mirror_failing: Box<dyn Fn(AssociationId, Uuid) -> bool + Send + Sync>,
 }

@@ -219,10 +219,11 @@ impl<'a> Runner<'a> {
         }
         self.has_current_data = age == DataAge::Current;
         let is_local = self.flow.plan.settings.to.target.is_none();
+        let is_failing = |id: &_| (context.is_mirror_failing)(key.association, *id);
         let (is_held, reason, mirror) = match age {
             // A name that only seems free would let a mirror replace the last copy of its file.
-            DataAge::Unchecked if is_local => (true, None, (context.failing_mirror)(key.association)),
-            DataAge::Current | DataAge::Unchecked => (false, None, None),
+            DataAge::Unchecked(mirrors) if is_local => (true, None, mirrors.into_iter().find(is_failing)),
+            DataAge::Current | DataAge::Unchecked(_) => (false, None, None),
             DataAge::Older(reason) => (true, Some(reason), None),
         };
         self.job.status().stopped_reason = reason;

@@ -69,17 +69,13 @@ impl LifecycleContext {
             Ok(match older_data_reason(&context, association)? {
                 Some(reason) => DataAge::Older(reason),
                 None if awaited.is_empty() => DataAge::Current,
-                None => DataAge::Unchecked,
+                None => DataAge::Unchecked(awaited.iter().map(|key| key.id).collect()),
             })
         };
-        let context = self.clone();
         let mirrors = mirrors.clone();
-        let failing_mirror = move |association| {
-            let awaited = awaited_mirrors(&context, association);
-            awaited.iter().map(|key| key.id).find(|id| {
-                let status = mirrors.status(association, *id);
-                status.is_ok_and(|status| status.last_error.is_some())
-            })
+        let is_mirror_failing = move |association, id| {
+            let status = mirrors.status(association, id);
+            status.is_ok_and(|status| status.last_error.is_some())
         };
         FlowContext {
             registrar: Arc::clone(&self.registrar),
@@ -90,7 +86,7 @@ impl LifecycleContext {
             steps: Arc::clone(&self.steps),
             health: Arc::clone(&self.health),
             data_age: Box::new(data_age),
-            failing_mirror: Box::new(failing_mirror),
+            is_mirror_failing: Box::new(is_mirror_failing),
         }
     }
 
