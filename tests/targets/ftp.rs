@@ -110,6 +110,20 @@ fn the_test_names_the_certificate_and_the_cause() {
 
 #[test]
 #[ignore = "needs vsftpd"]
+fn a_fatal_error_of_vsftpd_is_named_although_it_breaks_tls() {
+    let node = node();
+    for kind in [PartnerKind::Vsftpd, PartnerKind::VsftpdImplicit] {
+        let mut server = PartnerServer::start(kind);
+        // vsftpd cannot bind its own port again for a data connection.
+        let port = server.target["port"].clone();
+        server.reconfigure(|config| format!("{config}pasv_min_port={port}\npasv_max_port={port}\n"));
+        let error = test(&node, &create(&node, &server.target, &json!({})), true);
+        assert!(error.contains("after a fatal error"), "{error}");
+    }
+}
+
+#[test]
+#[ignore = "needs vsftpd"]
 fn an_authority_of_the_operator_needs_no_pin() {
     let server = PartnerServer::start(PartnerKind::Vsftpd);
     let authority = server.root().with_file_name("authority.pem");

@@ -8,7 +8,7 @@ use bytes::{Bytes, BytesMut};
 use filegrid_outbound::limits::OUTBOUND_IDLE_TIMEOUT;
 use filegrid_outbound::{Connector, OutboundError};
 use futures::FutureExt as _;
-use rustls::SupportedProtocolVersion;
+use rustls::{InvalidMessage, SupportedProtocolVersion};
 use suppaftp::tokio::{AsyncRustlsFtpStream, AsyncRustlsStream, TransferStream};
 use suppaftp::types::Response;
 use suppaftp::{FtpError, FtpResult, Mode, Status};
@@ -130,6 +130,10 @@ async fn await_reply<T>(
         Ok(Ok(value)) => Ok(Ok(value)),
         Ok(Err(FtpError::UnexpectedResponse(response))) => Ok(Err(FtpReply::new(&response))),
         Ok(Err(error)) => Err(failure.lock().take().unwrap_or_else(|| match error {
+            FtpError::Io(error) if is_plain_text_in_tls(&error) => TargetError::temporary(
+                "the FTP server has broken TLS with an unencrypted message, as vsftpd does after a fatal error; \
+                 its operator should check its settings, such as the account's root and the passive ports",
+            ),
             FtpError::Io(error) => OutboundError::from(error).into(),
             _ => TargetError::temporary(
                 "the reply is not that of an FTP server: check the fields port and tls",
@@ -137,6 +141,11 @@ async fn await_reply<T>(
         })),
         Err(_) => Err(too_slow()),
     }
+}
+
+fn is_plain_text_in_tls(error: &std::io::Error) -> bool {
+    let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
+    cause == Some(&rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType))
 }
 
 pub(super) fn too_slow() -> TargetError {
