@@ -204,6 +204,75 @@ fn a_file_that_was_unsent_then_is_named_before_it_may_arrive_twice() {
     assert_eq!(reports()[0]["data"]["code"], "repeated");
 }
 
+const OVERWRITTEN: [&str; 3] = ["/edited", "/ledger", "/taken"];
+
+/// Returns to the moment before the files of a bucket mirror were overwritten, and enables it.
+///
+/// `check` receives the node, the mirror's bucket and the mirror's route.
+fn return_before_overwrites(check: impl FnOnce(&Server, &Bucket, &str)) {
+    let bucket = Bucket::start();
+    let mailbox = Bucket::start();
+    let node = Server::start_with(&SETTINGS);
+    // Protection keeps the earlier versions of a bucket mirror's files only from the bin.
+    let association = format!("/admin/associations/{}", node.association());
+    send(&node, "PATCH", &association, &json!({"keepReplaced": true}));
+    put(&node, &OVERWRITTEN);
+    let target = create(&node, "/targets", &mailbox.target());
+    let fields = json!({"target": target, "mode": "bucket"});
+    let mirror = format!("/mirrors/{}", create(&node, "/mirrors", &fields));
+    wait_until_mirrored(&node);
+    protect(&node, &bucket);
+    let before = moment();
+    for path in OVERWRITTEN {
+        node.put(path, b"garbage");
+    }
+    wait_until_mirrored(&node);
+    wait_until_saved(&node);
+    let kit = RecoveryKit::new(&node, &bucket);
+    drop(node);
+
+    let node = kit.start(kit.restore(&["--at", &before]), &[]);
+    poll_eq!(get(&node, &mirror)["enabled"], false);
+    send(&node, "PATCH", &mirror, &json!({"enabled": true}));
+    // The bucket mirrors of a restored server wait for a minute.
+    Patience::CLUSTER.poll(|| match get(&node, &mirror)["status"].take() {
+        status if status["conflicts"] == 3 && status["health"]["state"] != "working" => Ok(()),
+        status => Err(status),
+    });
+    assert_present(&node, &OVERWRITTEN);
+    check(&node, &mailbox, &mirror);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_bucket_mirror_keeps_restored_files_and_does_not_send_a_taken_one_again() {
+    return_before_overwrites(|node, mailbox, mirror| {
+        mailbox.store.remove("taken").unwrap();
+        mailbox.store.insert("edited", b"outside").unwrap();
+        send(node, "POST", &format!("{mirror}/refresh"), &json!({}));
+        poll_eq!(items(node, &format!("{mirror}/conflicts")).len(), 1);
+        assert_eq!(node.tree(), ["/", "/edited", "/ledger"]);
+        assert_eq!(download(node, &node.token, "/edited"), "outside");
+
+        send(node, "POST", &format!("{mirror}/overwrite"), &json!({}));
+        poll_eq!(mailbox.store.content("ledger").unwrap(), b"/ledger");
+        wait_until_mirrored(node);
+        assert_eq!(mailbox.store.content("taken"), None);
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_bucket_mirror_takes_the_later_versions_of_restored_files_on_request() {
+    return_before_overwrites(|node, _, mirror| {
+        send(node, "POST", &format!("{mirror}/recover"), &json!({}));
+        for path in OVERWRITTEN {
+            poll_eq!(download(node, &node.token, path), "garbage");
+        }
+        wait_until_mirrored(node);
+    });
+}
+
 #[test]
 #[ignore = "slow"]
 fn a_deleted_association_returns_with_its_keys() {

@@ -33,6 +33,9 @@ pub struct DataHistory {
     /// Losses of the group for which the log has ended links and skipped events.
     #[serde(skip_serializing_if = "is_zero")]
     pub losses: u32,
+    /// Time of the last restore that has returned to an earlier moment on purpose.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub returned_at: Option<u64>,
 }
 
 fn is_zero(count: &u32) -> bool {
@@ -67,6 +70,7 @@ impl DataHistory {
     fn after(mut self, earlier: Self, moved: u64) -> Self {
         self.fill_until(moved);
         self.gaps.splice(..0, earlier.gaps);
+        self.returned_at = self.returned_at.max(earlier.returned_at);
         if self.known_since <= moved {
             self.known_since = earlier.known_since;
         }
@@ -98,9 +102,9 @@ impl DataHistory {
     #[must_use]
     pub fn begin(now: u64, known_until: Option<u64>) -> Self {
         Self {
-            losses: 0,
             known_since: now,
             gaps: known_until.map(|from| from..now).into_iter().collect(),
+            ..Self::default()
         }
     }
 
@@ -144,6 +148,11 @@ impl DataHistory {
     #[must_use]
     pub fn is_in_gap(&self, version: u64) -> bool {
         self.gaps.iter().any(|gap| gap.contains(&version))
+    }
+
+    /// Returns true if a return to an earlier moment has left out a version.
+    pub(crate) fn is_undone(&self, version: u64) -> bool {
+        Some(version) < self.returned_at && self.is_in_gap(version)
     }
 
     /// Returns true if a gap overlaps the times from `from_ms` to `to_ms`, in Unix milliseconds.

@@ -306,6 +306,9 @@ impl ServerBuilder<'_, '_> {
         let mut lost = LostTree::new(event, known_until_ms);
         lost.is_past = self.reader.until_ms.is_some();
         history.note_loss(known_until_ms.unsigned_abs() * 1000, self.now_us);
+        if lost.is_past {
+            history.returned_at = Some(self.now_us);
+        }
         self.rows.batch()?.entries.extend([
             row_of(association, Some(&lost)),
             history.inherited_row(association, self.now_us),

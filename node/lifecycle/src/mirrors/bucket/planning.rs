@@ -13,7 +13,7 @@ use filegrid_tree::{FileRow, RemoteContent, TreePath};
 use super::BucketState;
 use super::journal::StepJournal;
 use super::requests::Bucket;
-use super::step::{Settled, Step};
+use super::step::{CHOSEN_ETAG, Settled, Step};
 use super::superseded::Superseded;
 use crate::mirrors::bucket_rules::BucketRule;
 use crate::mirrors::mirror::Mirror;
@@ -24,19 +24,6 @@ use crate::mirrors::settings::MirrorMode;
 use crate::mirrors::steps::{DeletePlan, DueFile};
 use crate::object_key::object_key;
 use crate::upload::TransferError;
-
-/// Entity tag that no object has: tags are stored without their quotes.
-const NO_ETAG: &str = "\"";
-
-/// Returns the row of an object, without its time if that may come from another store.
-fn with_trusted_time(mirror: &Mirror, known: ObjectRow) -> ObjectRow {
-    ObjectRow {
-        modified_s: known
-            .modified_s
-            .filter(|_| !mirror.progress.bucket.distrusts_times),
-        ..known
-    }
-}
 
 impl BucketState {
     /// Begins the step of a file.
@@ -56,7 +43,6 @@ impl BucketState {
         };
         let (known, full_path) = (mirror.object(path)?, mirror.files.full_path(path));
         let conflict = mirror.conflict(path)?;
-        let (is_conflict, is_outdated) = (conflict.is_some(), conflict == Some(ConflictKind::Outdated));
         if !mirror.files.shows_file(&full_path, false)
             || (row.is_none() && mirror.settings.mode == MirrorMode::Copy)
         {
@@ -74,7 +60,7 @@ impl BucketState {
             return Ok(true);
         }
         let mut is_counted = false;
-        if row.is_none() && !pending.is_outside && !is_conflict {
+        if row.is_none() && !pending.is_outside && conflict.is_none() {
             match mirror.plan_delete(view, (path, pending), known.as_ref())? {
                 DeletePlan::Wait(reason, pause) if !mirror.missing.awaits_lost(path) => {
                     return mirror
@@ -125,12 +111,11 @@ impl BucketState {
                 may_be_sent: mirror.may_be_own_work(path)?,
                 ..pending.clone()
             },
-            row,
             agreed: known
                 .clone()
-                .filter(|known| (!is_conflict || is_outdated) && !known.etag.is_empty())
-                .map(|known| with_trusted_time(mirror, known)),
-            is_outdated,
+                .and_then(|known| mirror.agreement(known, conflict, row.as_ref())),
+            row,
+            is_outdated: conflict == Some(ConflictKind::Outdated),
             was_unanswered: mirror.is_unanswered(path)?,
             is_unanswered: Cell::new(false),
             journal: StepJournal::new(mirror.open_requests(path)?),
@@ -293,6 +278,29 @@ impl Mirror {
         self.settings.refresh_seconds.is_none() || self.progress.is_fetching_back()
     }
 
+    /// Returns true if the conflict of a restored file is with an object of its own later version.
+    ///
+    /// The bucket has had that file. So if a program takes the object, the file must follow, and not arrive again.
+    pub(super) fn precedes_undone(&self, file: &FileRow, object_version: u64) -> bool {
+        file.version < object_version && self.history.is_undone(object_version)
+    }
+
+    /// Returns the last agreement between a file and its object, from the row of that object.
+    fn agreement(
+        &self,
+        known: ObjectRow,
+        conflict: Option<ConflictKind>,
+        file: Option<&FileRow>,
+    ) -> Option<ObjectRow> {
+        if conflict.is_some_and(|kind| kind != ConflictKind::Outdated) {
+            let file = file.filter(|file| self.precedes_undone(file, known.version))?;
+            return Some(self.object_of(file, ""));
+        }
+        // The time may come from another store.
+        let modified_s = known.modified_s.filter(|_| !self.progress.bucket.distrusts_times);
+        (!known.etag.is_empty()).then_some(ObjectRow { modified_s, ..known })
+    }
+
     /// Notes the directories that an upload may create in the store, so that no refresh revives them.
     fn note_directories(&mut self, path: &str) -> Result<(), Error> {
         for (end, _) in path.match_indices('/') {
@@ -348,7 +356,7 @@ impl Mirror {
             path,
             &ObjectRow {
                 version,
-                etag: NO_ETAG.to_owned(),
+                etag: CHOSEN_ETAG.to_owned(),
                 ..object
             },
         )?;

@@ -24,6 +24,11 @@ use crate::mirrors::steps::unavailable;
 use crate::object_info::{ObjectInfo, SeenObject, plain_etag};
 use crate::upload::{FileToUpload, RequestRecord, TransferError, WriteGuard, has_sha256, upload};
 
+/// Entity tag of an agreement by which a user has chosen the object.
+///
+/// No object has it: tags are stored without their quotes.
+pub(super) const CHOSEN_ETAG: &str = "\"";
+
 /// Work on one path, which has its key for itself.
 pub(super) struct Step {
     pub bucket: Rc<Bucket>,
@@ -135,6 +140,9 @@ impl Step {
             (Decision::Send | Decision::Compare, found) => self.send(found).await,
             (Decision::Remove, _) if !self.pending.may_remove => Ok(Settled::Vanished),
             (Decision::Follow, Some(found)) if self.finds_next_marker(found) => Ok(Settled::Skipped),
+            (Decision::Follow, Some(found)) if self.would_undo_return(&sides, found)? => {
+                Ok(Settled::Conflict(Box::new(found.info.clone())))
+            }
             (Decision::Follow | Decision::Remove, found) => self.follow(found, bin).await,
             (Decision::Lost, _) => Ok(Settled::Lost),
         }
@@ -157,14 +165,29 @@ impl Step {
 
     /// Returns true if the mirror has written an object, and not in a time that an older `DATA` lacks.
     fn is_own(&self, found: &SeenObject) -> Result<bool, TransferError> {
-        let (context, owner) = (&self.bucket.context, self.bucket.owner());
-        let history = DataHistory::of(context.client.view().as_ref(), owner.association, context.logs)
-            .map_err(unavailable)?;
-        Ok(found.is_written_by(owner)
-            && found
-                .info
-                .version
-                .is_some_and(|version| !history.is_in_gap(version)))
+        self.has_own_version(found, |history, version| !history.is_in_gap(version))
+    }
+
+    /// Returns true if an object is the later version of a file that the operator has restored.
+    fn would_undo_return(&self, sides: &Sides<'_>, found: &SeenObject) -> Result<bool, TransferError> {
+        let has_content = sides.file.is_some() && sides.evicted.is_none();
+        let is_chosen = sides.agreed.is_some_and(|(_, etag)| etag == CHOSEN_ETAG);
+        Ok(has_content && !is_chosen && self.has_own_version(found, DataHistory::is_undone)?)
+    }
+
+    /// Returns true if the mirror has written an object, for a version that meets a condition.
+    fn has_own_version(
+        &self,
+        found: &SeenObject,
+        condition: impl FnOnce(&DataHistory, u64) -> bool,
+    ) -> Result<bool, TransferError> {
+        let context = &self.bucket.context;
+        let owner = self.bucket.owner();
+        let Some(version) = found.info.version.filter(|_| found.is_written_by(owner)) else {
+            return Ok(false);
+        };
+        let history = DataHistory::of(context.client.view().as_ref(), owner.association, context.logs);
+        Ok(condition(&history.map_err(unavailable)?, version))
     }
 
     /// Compares the bytes themselves. Other programs may keep the metadata of an object that they change.
