@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{Read as _, Write as _};
+use std::io::{self, Read as _, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -235,25 +235,30 @@ const CURSOR_PATHS: [&str; 2] = [
 
 /// Returns the files and directories below a local directory.
 pub(super) fn local_tree(root: &Path, prefix: &str) -> Tree {
+    // A running follower can rename or delete an entry that the walk has just listed.
+    Patience::USUAL.poll(|| walk(root, prefix))
+}
+
+fn walk(root: &Path, prefix: &str) -> io::Result<Tree> {
     let mut tree = Tree::new();
-    for entry in fs::read_dir(root).unwrap() {
-        let entry = entry.unwrap();
+    for entry in fs::read_dir(root)? {
+        let entry = entry?;
         let path = format!("{prefix}/{}", entry.file_name().to_str().unwrap());
         if CURSOR_PATHS.contains(&path.as_str()) {
             continue;
         }
-        let metadata = entry.metadata().unwrap();
+        let metadata = entry.metadata()?;
         if metadata.is_dir() {
-            tree.extend(local_tree(&entry.path(), &path));
+            tree.extend(walk(&entry.path(), &path)?);
             tree.insert(path, None);
         } else {
-            let sum = digest(&SHA256, &fs::read(entry.path()).unwrap());
+            let sum = digest(&SHA256, &fs::read(entry.path())?);
             let sum = sum.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
             let modified_ms = metadata.mtime() * 1000 + metadata.mtime_nsec() / 1_000_000;
             tree.insert(path, Some((metadata.len(), modified_ms, sum)));
         }
     }
-    tree
+    Ok(tree)
 }
 
 /// Returns the files and directories below `/old` on the server.
