@@ -1,6 +1,6 @@
 //! Servers for storage targets: moto, Garage, MinIO, SeaweedFS, Azurite, fake-gcs-server and OpenSSH.
 
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use aws_lc_rs::hmac;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use filegrid_harness::process::{NODE_MODULES, assert_success, run, spawn};
-use filegrid_harness::{Patience, connect, poll, poll_eq, ports, teardown};
+use filegrid_harness::{Patience, poll, poll_eq, ports, teardown, with_timeouts};
 use filegrid_test_s3::{Store, serve};
 use object_store::ObjectStoreExt as _;
 use object_store::aws::{AwsAuthorizer, AwsCredential};
@@ -70,7 +70,8 @@ impl TargetServer {
     pub(crate) fn s3() -> Self {
         let options = ["-m", "moto.server", "-H", "127.0.0.1", "-p", "0"];
         let mut server = Self::start("moto", "python3", &options);
-        assert_eq!(send(server.port, &format!("PUT /{BUCKET} HTTP/1.1\r\n")), 200);
+        let status = send(server.port, &format!("PUT /{BUCKET} HTTP/1.1\r\n"));
+        assert_eq!(status.unwrap(), 200);
         server.target = server.s3_target();
         server
     }
@@ -173,7 +174,7 @@ impl TargetServer {
             command.args(["server", "data", "--address", &format!("127.0.0.1:{port}")]);
             command
         });
-        // It accepts connections before it is ready.
+        // It answers before it is ready.
         poll_eq!(server.put_empty(""), 200);
         server
     }
@@ -248,7 +249,8 @@ impl TargetServer {
                 "the server has ended: {}",
                 printed()
             );
-            TcpStream::connect(("127.0.0.1", port)).map_err(|_| printed())
+            // A connection alone proves nothing: MinIO tries its port by a listener that it closes again.
+            send(port, "GET / HTTP/1.1\r\n").map_err(|_| printed())
         });
         let mut server = Self {
             process: Some(process),
@@ -445,17 +447,18 @@ fn send_signed(port: u16, request: &HttpRequest) -> u16 {
     for (name, value) in request.headers().iter().filter(|(name, _)| *name != "host") {
         head += &format!("{name}: {}\r\n", value.to_str().unwrap());
     }
-    send(port, &head)
+    send(port, &head).unwrap()
 }
 
 /// Sends a request without a body, and returns the status.
-fn send(port: u16, head: &str) -> u16 {
-    let mut stream = connect(port);
+fn send(port: u16, head: &str) -> io::Result<u16> {
+    let mut stream = with_timeouts(TcpStream::connect(("127.0.0.1", port))?);
     let has_length = head.contains("content-length");
     let length = if has_length { "" } else { "Content-Length: 0\r\n" };
     let request = format!("{head}Host: 127.0.0.1:{port}\r\nConnection: close\r\n{length}\r\n");
-    stream.write_all(request.as_bytes()).unwrap();
+    stream.write_all(request.as_bytes())?;
     let mut response = String::new();
-    stream.read_to_string(&mut response).unwrap();
-    response.split(' ').nth(1).unwrap().parse().unwrap()
+    stream.read_to_string(&mut response)?;
+    let status = response.split(' ').nth(1).and_then(|status| status.parse().ok());
+    status.ok_or_else(|| io::Error::other(format!("no status in {response:?}")))
 }
