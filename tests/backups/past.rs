@@ -204,7 +204,8 @@ fn a_file_that_was_unsent_then_is_named_before_it_may_arrive_twice() {
     assert_eq!(reports()[0]["data"]["code"], "repeated");
 }
 
-const OVERWRITTEN: [&str; 3] = ["/edited", "/ledger", "/taken"];
+/// The mirror has sent all of these files but the last one.
+const OVERWRITTEN: [&str; 5] = ["/edited", "/ledger", "/replaced", "/taken", "/unsent"];
 
 /// Returns to the moment before the files of a bucket mirror were overwritten, and enables it.
 ///
@@ -216,16 +217,21 @@ fn return_before_overwrites(check: impl FnOnce(&Server, &Bucket, &str)) {
     // Protection keeps the earlier versions of a bucket mirror's files only from the bin.
     let association = format!("/admin/associations/{}", node.association());
     send(&node, "PATCH", &association, &json!({"keepReplaced": true}));
-    put(&node, &OVERWRITTEN);
+    let (sent, unsent) = OVERWRITTEN.split_at(4);
+    put(&node, &[&["/older"], sent].concat());
     let target = create(&node, "/targets", &mailbox.target());
     let fields = json!({"target": target, "mode": "bucket"});
     let mirror = format!("/mirrors/{}", create(&node, "/mirrors", &fields));
     wait_until_mirrored(&node);
     protect(&node, &bucket);
+    send(&node, "PATCH", &mirror, &json!({"enabled": false}));
+    put(&node, unsent);
+    wait_until_saved(&node);
     let before = moment();
     for path in OVERWRITTEN {
         node.put(path, b"garbage");
     }
+    send(&node, "PATCH", &mirror, &json!({"enabled": true}));
     wait_until_mirrored(&node);
     wait_until_saved(&node);
     let kit = RecoveryKit::new(&node, &bucket);
@@ -236,7 +242,7 @@ fn return_before_overwrites(check: impl FnOnce(&Server, &Bucket, &str)) {
     send(&node, "PATCH", &mirror, &json!({"enabled": true}));
     // The bucket mirrors of a restored server wait for a minute.
     Patience::CLUSTER.poll(|| match get(&node, &mirror)["status"].take() {
-        status if status["conflicts"] == 3 && status["health"]["state"] != "working" => Ok(()),
+        status if status["conflicts"] == 5 && status["health"]["state"] != "working" => Ok(()),
         status => Err(status),
     });
     assert_present(&node, &OVERWRITTEN);
@@ -245,19 +251,36 @@ fn return_before_overwrites(check: impl FnOnce(&Server, &Bucket, &str)) {
 
 #[test]
 #[ignore = "slow"]
-fn a_bucket_mirror_keeps_restored_files_and_does_not_send_a_taken_one_again() {
+fn a_bucket_mirror_keeps_restored_files_and_repeats_none_in_silence() {
     return_before_overwrites(|node, mailbox, mirror| {
-        mailbox.store.remove("taken").unwrap();
+        // The bucket has never had the new file of this conflict at that key.
+        let moves = json!([{"from": "/replaced", "to": "/aside"}, {"from": "/older", "to": "/replaced"}]);
+        node.call("/api/move", json!({"Movelist": moves}));
+        poll(|| mailbox.store.content("aside").is_some() && mailbox.store.content("older").is_none());
+        for name in ["replaced", "taken", "unsent"] {
+            mailbox.store.remove(name).unwrap();
+        }
         mailbox.store.insert("edited", b"outside").unwrap();
         send(node, "POST", &format!("{mirror}/refresh"), &json!({}));
         poll_eq!(items(node, &format!("{mirror}/conflicts")).len(), 1);
-        assert_eq!(node.tree(), ["/", "/edited", "/ledger"]);
+        let kept = ["/", "/aside", "/edited", "/ledger", "/replaced", "/unsent"];
+        assert_eq!(node.tree(), kept);
         assert_eq!(download(node, &node.token, "/edited"), "outside");
 
         send(node, "POST", &format!("{mirror}/overwrite"), &json!({}));
         poll_eq!(mailbox.store.content("ledger").unwrap(), b"/ledger");
         wait_until_mirrored(node);
         assert_eq!(mailbox.store.content("taken"), None);
+        assert_eq!(mailbox.store.content("replaced").unwrap(), b"/older");
+        assert_eq!(mailbox.store.content("unsent").unwrap(), b"/unsent");
+        let repeated = || {
+            let reports = items(node, "/history?types=transfer.failed").into_iter();
+            let reports = reports.filter(|report| report["data"]["code"] == "repeated");
+            let mut paths: Vec<_> = reports.map(|report| report["data"]["path"].clone()).collect();
+            paths.sort_by_key(Value::to_string);
+            paths
+        };
+        poll_eq!(repeated(), ["/ledger", "/unsent"]);
     });
 }
 

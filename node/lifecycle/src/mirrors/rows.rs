@@ -15,7 +15,7 @@
 //! | `o` | path | an earlier version of a lost file, which becomes a conflict: an [`ObjectRow`] |
 //! | `p` | | the [`Progress`] as JSON |
 //! | `q` | | the [queue](crate::cache::CacheQueue) of a bucket mirror |
-//! | `r` | path | requests of a bucket mirror that have no answer, as JSON |
+//! | `r` | path | requests of a bucket mirror that have no answer, or that a conflict may repeat, as JSON |
 //! | `s` | version (16 hexadecimal digits), path | a version that was replaced before it was sent, as JSON |
 //! | `u` | path | time until which an unanswered request of a bucket mirror may arrive, as JSON |
 //!

@@ -176,10 +176,12 @@ impl Mirror {
         };
         let is_at_key = row.remote().and_then(|remote| self.files.path_of(&remote.key))
             == Some(self.files.full_path(path));
-        Ok(is_at_key
-            || self.precedes_undone(&row, version)
-            || (row.version == version
-                && !self.open_requests(path)?.may_have_deleted(version)
-                && self.conflict(path)?.is_none()))
+        let open = self.open_requests(path)?;
+        let agreed = if self.conflict(path)?.is_some() {
+            open.delivered
+        } else {
+            Some(version)
+        };
+        Ok(is_at_key || (agreed == Some(row.version) && !open.may_have_deleted(row.version)))
     }
 }

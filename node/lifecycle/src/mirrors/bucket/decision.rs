@@ -1,5 +1,10 @@
 //! Decides which side of a path wins: the file or the object. Pure.
 
+/// Entity tag of an agreement by which a user has chosen the object.
+///
+/// No object has it: tags are stored without their quotes.
+pub(super) const CHOSEN_ETAG: &str = "\"";
+
 /// File, object, and their last agreement.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Sides<'a> {
@@ -15,6 +20,8 @@ pub(super) struct Sides<'a> {
     pub is_rewritten: bool,
     /// True if an unanswered request of the mirror explains the object, or that there is none.
     pub is_own_work: bool,
+    /// True if the mirror has written the object in a time that a return to an earlier moment has undone.
+    pub is_undone: bool,
     /// True if a missing object is damage, and no delete.
     pub repairs: bool,
 }
@@ -32,6 +39,8 @@ pub(super) enum Decision {
     Remove,
     /// The only content of the file is gone.
     Lost,
+    /// The file was restored on purpose, and the object is its later version. A user must decide.
+    Ask,
     /// The contents may be equal.
     ///
     /// Otherwise the mirror repairs its own work, and anything else is a conflict.
@@ -42,6 +51,7 @@ impl Sides<'_> {
     pub(super) fn decide(&self) -> Decision {
         let is_same_file = self.file == self.agreed.map(|(version, _)| version);
         let is_same_object = self.object == self.agreed.map(|(_, etag)| etag) && !self.is_rewritten;
+        let is_chosen = self.agreed.is_some_and(|(_, etag)| etag == CHOSEN_ETAG);
         match (self.file, self.evicted, self.object) {
             (None, _, None) => Decision::Agree,
             (_, Some(needed), Some(found)) if needed == found && !self.is_rewritten => Decision::Agree,
@@ -55,6 +65,7 @@ impl Sides<'_> {
             (Some(_), None, None) => Decision::Remove,
             (None, None, Some(_)) if self.is_own_work => Decision::Send,
             (None, None, Some(_)) => Decision::Follow,
+            (Some(_), None, Some(_)) if is_same_file && self.is_undone && !is_chosen => Decision::Ask,
             (Some(_), None, Some(_)) if is_same_file && !self.is_own_work => Decision::Follow,
             (Some(_), None, Some(_)) => Decision::Compare,
         }
@@ -63,7 +74,7 @@ impl Sides<'_> {
 
 #[cfg(test)]
 mod tests {
-    use super::Decision::{Agree, Compare, Follow, Remove, Send};
+    use super::Decision::{Agree, Ask, Compare, Follow, Remove, Send};
     use super::*;
 
     #[test]
@@ -91,6 +102,27 @@ mod tests {
                 [outside, own],
                 "{file:?} {object:?}"
             );
+        }
+    }
+
+    #[test]
+    fn an_undone_object_replaces_a_cached_file_only_if_a_user_has_chosen_it() {
+        for (file, evicted, agreed_etag, expected) in [
+            (Some(1), None, "a", Ask),
+            (Some(1), None, CHOSEN_ETAG, Follow),
+            (Some(1), Some("a"), "a", Follow),
+            (Some(2), None, "a", Compare),
+            (None, None, "a", Follow),
+        ] {
+            let sides = Sides {
+                file,
+                evicted,
+                agreed: Some((1, agreed_etag)),
+                object: Some("b"),
+                is_undone: true,
+                ..Sides::default()
+            };
+            assert_eq!(sides.decide(), expected, "{sides:?}");
         }
     }
 }

@@ -18,7 +18,7 @@ use crate::mirrors::bucket_rules::BucketRule;
 use crate::mirrors::mirror::Mirror;
 use crate::mirrors::rows::{REQUESTS, UNANSWERED, read_missing, row_key};
 
-/// Requests for a key that have no answer.
+/// Requests for a key that have no answer, or that a conflict may repeat.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct OpenRequests {
@@ -30,6 +30,11 @@ pub(super) struct OpenRequests {
     deletes: u32,
     /// Last version that was sent again because of these deletes, and how often.
     repeated: (u64, u32),
+    /// Version that the bucket had received before its conflict began.
+    ///
+    /// If a program takes the object, a file with this version must follow, and not arrive again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub delivered: Option<u64>,
 }
 
 /// Reason for a request that changes a key.
@@ -153,9 +158,19 @@ impl Mirror {
         Ok(())
     }
 
-    /// Removes the record of a path that needs no further step, unless a request may still arrive.
+    /// Notes that the bucket has had the file of a conflict, so that `overwrite` reports it as repeated.
+    pub(super) fn note_delivered(&mut self, path: &str, version: u64) -> Result<(), Error> {
+        let open = OpenRequests {
+            delivered: Some(version),
+            ..self.open_requests(path)?.with(Request::Write(version), false)
+        };
+        self.rows.put(row_key(self.key, REQUESTS, path), encode(&open)?);
+        Ok(())
+    }
+
+    /// Removes the record of a path, unless a request may still arrive, or a conflict may lead to one.
     pub(in crate::mirrors) fn forget_requests(&mut self, path: &str) -> Result<(), Error> {
-        if self.rows.get(&row_key(self.key, UNANSWERED, path))?.is_none() {
+        if self.rows.get(&row_key(self.key, UNANSWERED, path))?.is_none() && self.conflict(path)?.is_none() {
             self.rows.remove(row_key(self.key, REQUESTS, path))?;
         }
         Ok(())

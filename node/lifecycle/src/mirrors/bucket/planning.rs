@@ -11,9 +11,10 @@ use filegrid_targets::ErrorCause;
 use filegrid_tree::{FileRow, RemoteContent, TreePath};
 
 use super::BucketState;
-use super::journal::StepJournal;
+use super::decision::CHOSEN_ETAG;
+use super::journal::{OpenRequests, StepJournal};
 use super::requests::Bucket;
-use super::step::{CHOSEN_ETAG, Settled, Step};
+use super::step::{Settled, Step};
 use super::superseded::Superseded;
 use crate::mirrors::bucket_rules::BucketRule;
 use crate::mirrors::mirror::Mirror;
@@ -100,6 +101,7 @@ impl BucketState {
         if let Some(row) = &row {
             self.sending.insert(Arc::clone(path), row.version);
         }
+        let open = mirror.open_requests(path)?;
         let step = Step {
             original: mirror.original(&bucket, from.as_deref().zip(row.as_ref()))?,
             bucket,
@@ -113,12 +115,12 @@ impl BucketState {
             },
             agreed: known
                 .clone()
-                .and_then(|known| mirror.agreement(known, conflict, row.as_ref())),
+                .and_then(|known| mirror.agreement(known, conflict, open)),
             row,
             is_outdated: conflict == Some(ConflictKind::Outdated),
             was_unanswered: mirror.is_unanswered(path)?,
             is_unanswered: Cell::new(false),
-            journal: StepJournal::new(mirror.open_requests(path)?),
+            journal: StepJournal::new(open),
             repairs: mirror.repairs_objects() || (pending.doubt == Doubt::Content && !pending.may_remove),
             listing: (
                 mirror.progress.listing,
@@ -230,6 +232,10 @@ impl BucketState {
             // An eviction would find the other object again, and repeat this step without end.
             (Settled::Skipped, Some(_)) | (Settled::Kept, _) => return mirror.finish_requests(path, row),
             (Settled::Conflict(found), _) => {
+                let agreed = step.agreed.as_ref().map(|agreed| agreed.version);
+                if let Some(row) = row.filter(|row| Some(row.version) == agreed) {
+                    mirror.note_delivered(path, row.version)?;
+                }
                 mirror.put_conflict((path, row), &found, ConflictKind::BothChanged)?
             }
             (Settled::Vanished, _) => {
@@ -278,23 +284,20 @@ impl Mirror {
         self.settings.refresh_seconds.is_none() || self.progress.is_fetching_back()
     }
 
-    /// Returns true if the conflict of a restored file is with an object of its own later version.
-    ///
-    /// The bucket has had that file. So if a program takes the object, the file must follow, and not arrive again.
-    pub(super) fn precedes_undone(&self, file: &FileRow, object_version: u64) -> bool {
-        file.version < object_version && self.history.is_undone(object_version)
-    }
-
     /// Returns the last agreement between a file and its object, from the row of that object.
     fn agreement(
         &self,
         known: ObjectRow,
         conflict: Option<ConflictKind>,
-        file: Option<&FileRow>,
+        open: OpenRequests,
     ) -> Option<ObjectRow> {
         if conflict.is_some_and(|kind| kind != ConflictKind::Outdated) {
-            let file = file.filter(|file| self.precedes_undone(file, known.version))?;
-            return Some(self.object_of(file, ""));
+            // The row describes the other object. The agreed one is gone, so no entity tag equals it.
+            return Some(ObjectRow {
+                version: open.delivered?,
+                etag: String::new(),
+                ..known
+            });
         }
         // The time may come from another store.
         let modified_s = known.modified_s.filter(|_| !self.progress.bucket.distrusts_times);

@@ -15,6 +15,7 @@ use object_store::Attributes;
 use tokio::time::timeout;
 
 use crate::context::LifecycleContext;
+use crate::history::DataHistory;
 use crate::mirrors::bucket_rules::BucketRule;
 use crate::mirrors::kind::{MirrorKind, StartedWith};
 use crate::mirrors::mirror::Mirror;
@@ -36,6 +37,7 @@ pub(super) struct Bucket {
     pub target: Arc<OpenTarget>,
     pub files: Arc<MirroredFiles>,
     pub job: Arc<Job<MirrorKind>>,
+    pub history: DataHistory,
     started: StartedWith,
     /// True if a new file needs no HEAD request, because the store refuses to replace an object.
     pub guards_writes: bool,
@@ -71,6 +73,7 @@ impl Bucket {
             target,
             files: Arc::clone(&mirror.files),
             job: Arc::clone(&mirror.job),
+            history: mirror.history.clone(),
             started: mirror.started.clone(),
             guards_writes,
             has_progress: Cell::new(false),

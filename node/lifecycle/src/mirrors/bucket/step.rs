@@ -17,17 +17,11 @@ use super::journal::{Request, StepJournal};
 use super::markers::is_marker;
 use super::requests::Bucket;
 use super::superseded::encode_report;
-use crate::history::DataHistory;
 use crate::mirrors::missing_files::{Doubt, MissingFile};
 use crate::mirrors::rows::{ObjectRow, REQUESTS, object_row, row_key};
 use crate::mirrors::steps::unavailable;
 use crate::object_info::{ObjectInfo, SeenObject, plain_etag};
 use crate::upload::{FileToUpload, RequestRecord, TransferError, WriteGuard, has_sha256, upload};
-
-/// Entity tag of an agreement by which a user has chosen the object.
-///
-/// No object has it: tags are stored without their quotes.
-pub(super) const CHOSEN_ETAG: &str = "\"";
 
 /// Work on one path, which has its key for itself.
 pub(super) struct Step {
@@ -39,7 +33,7 @@ pub(super) struct Step {
     pub pending: MissingFile,
     /// The file; `None` if there is none.
     pub row: Option<FileRow>,
-    /// Last agreement; `None` also in a conflict, unless the object is outdated.
+    /// Last agreement; see `Mirror::agreement`.
     pub agreed: Option<ObjectRow>,
     /// True if that object is an earlier version of a lost file. Only a new file replaces it.
     pub is_outdated: bool,
@@ -102,6 +96,11 @@ impl Step {
         } else {
             self.bucket.look(&self.key).await?
         };
+        let history = &self.bucket.history;
+        let own = found
+            .as_ref()
+            .filter(|found| found.is_written_by(self.bucket.owner()));
+        let own_version = own.and_then(|found| found.info.version);
         let sides = Sides {
             file: self.row.as_ref().map(|row| row.version),
             evicted: remote
@@ -115,10 +114,14 @@ impl Step {
             object: found.as_ref().map(|found| found.info.etag.as_str()),
             is_rewritten: found.as_ref().is_some_and(|found| self.is_rewritten(found)),
             is_own_work: match (&found, &self.row) {
-                (Some(found), _) => self.pending.may_be_sent && self.is_own(found)?,
+                // No request of this `DATA` explains a version from a time that it lacks.
+                (Some(_), _) => {
+                    self.pending.may_be_sent && own_version.is_some_and(|version| !history.is_in_gap(version))
+                }
                 (None, Some(row)) => self.journal.before.may_have_deleted(row.version),
                 (None, None) => false,
             },
+            is_undone: own_version.is_some_and(|version| history.is_undone(version)),
             repairs: self.repairs,
         };
         // Content that is not at this key may be the last copy of its version.
@@ -126,23 +129,20 @@ impl Step {
             keeps_deleted: sides.evicted.is_none(),
             keeps_replaced: sides.evicted.is_none(),
         };
+        let conflict_with = |found: &SeenObject| Settled::Conflict(Box::new(found.info.clone()));
         match (sides.decide(), found.as_ref()) {
-            (Decision::Agree, None) => Ok(Settled::Absent),
+            (Decision::Agree | Decision::Ask, None) => Ok(Settled::Absent),
             (Decision::Agree, Some(found)) => self.settle_with(found).await,
             (Decision::Compare, Some(found)) if self.has_same_content(found).await? => {
                 self.settle_with(found).await
             }
-            (Decision::Compare, Some(found)) if !sides.is_own_work => {
-                Ok(Settled::Conflict(Box::new(found.info.clone())))
-            }
+            (Decision::Compare, Some(found)) if !sides.is_own_work => Ok(conflict_with(found)),
+            (Decision::Ask, Some(found)) => Ok(conflict_with(found)),
             (Decision::Send, Some(_)) if self.is_outdated && self.row.is_none() => Ok(Settled::Kept),
             (Decision::Send | Decision::Compare, _) if self.pending.is_outside => Ok(Settled::MustSend),
             (Decision::Send | Decision::Compare, found) => self.send(found).await,
             (Decision::Remove, _) if !self.pending.may_remove => Ok(Settled::Vanished),
             (Decision::Follow, Some(found)) if self.finds_next_marker(found) => Ok(Settled::Skipped),
-            (Decision::Follow, Some(found)) if self.would_undo_return(&sides, found)? => {
-                Ok(Settled::Conflict(Box::new(found.info.clone())))
-            }
             (Decision::Follow | Decision::Remove, found) => self.follow(found, bin).await,
             (Decision::Lost, _) => Ok(Settled::Lost),
         }
@@ -161,33 +161,6 @@ impl Step {
         let is_later =
             |agreed: &ObjectRow| agreed.etag == found.info.etag && agreed.is_older_than(&found.meta);
         self.agreed.as_ref().is_some_and(is_later) && !found.is_written_by(self.bucket.owner())
-    }
-
-    /// Returns true if the mirror has written an object, and not in a time that an older `DATA` lacks.
-    fn is_own(&self, found: &SeenObject) -> Result<bool, TransferError> {
-        self.has_own_version(found, |history, version| !history.is_in_gap(version))
-    }
-
-    /// Returns true if an object is the later version of a file that the operator has restored.
-    fn would_undo_return(&self, sides: &Sides<'_>, found: &SeenObject) -> Result<bool, TransferError> {
-        let has_content = sides.file.is_some() && sides.evicted.is_none();
-        let is_chosen = sides.agreed.is_some_and(|(_, etag)| etag == CHOSEN_ETAG);
-        Ok(has_content && !is_chosen && self.has_own_version(found, DataHistory::is_undone)?)
-    }
-
-    /// Returns true if the mirror has written an object, for a version that meets a condition.
-    fn has_own_version(
-        &self,
-        found: &SeenObject,
-        condition: impl FnOnce(&DataHistory, u64) -> bool,
-    ) -> Result<bool, TransferError> {
-        let context = &self.bucket.context;
-        let owner = self.bucket.owner();
-        let Some(version) = found.info.version.filter(|_| found.is_written_by(owner)) else {
-            return Ok(false);
-        };
-        let history = DataHistory::of(context.client.view().as_ref(), owner.association, context.logs);
-        Ok(condition(&history.map_err(unavailable)?, version))
     }
 
     /// Compares the bytes themselves. Other programs may keep the metadata of an object that they change.
