@@ -205,7 +205,23 @@ fn a_file_that_was_unsent_then_is_named_before_it_may_arrive_twice() {
 }
 
 /// The mirror has sent all of these files but the last one.
-const OVERWRITTEN: [&str; 5] = ["/edited", "/ledger", "/replaced", "/taken", "/unsent"];
+const OVERWRITTEN: [&str; 6] = [
+    "/edited",
+    "/ledger",
+    "/replaced",
+    "/taken",
+    "/uploaded",
+    "/unsent",
+];
+
+/// Returns the paths of the files that may have arrived twice, sorted.
+fn repeated(node: &Server) -> Vec<Value> {
+    let reports = items(node, "/history?types=transfer.failed").into_iter();
+    let reports = reports.filter(|report| report["data"]["code"] == "repeated");
+    let mut paths: Vec<_> = reports.map(|report| report["data"]["path"].clone()).collect();
+    paths.sort_by_key(Value::to_string);
+    paths
+}
 
 /// Returns to the moment before the files of a bucket mirror were overwritten, and enables it.
 ///
@@ -217,8 +233,9 @@ fn return_before_overwrites(check: impl FnOnce(&Server, &Bucket, &str)) {
     // Protection keeps the earlier versions of a bucket mirror's files only from the bin.
     let association = format!("/admin/associations/{}", node.association());
     send(&node, "PATCH", &association, &json!({"keepReplaced": true}));
-    let (sent, unsent) = OVERWRITTEN.split_at(4);
+    let (sent, unsent) = OVERWRITTEN.split_at(5);
     put(&node, &[&["/older"], sent].concat());
+    node.put("/garbage.tmp", b"garbage");
     let target = create(&node, "/targets", &mailbox.target());
     let fields = json!({"target": target, "mode": "bucket"});
     let mirror = format!("/mirrors/{}", create(&node, "/mirrors", &fields));
@@ -228,9 +245,12 @@ fn return_before_overwrites(check: impl FnOnce(&Server, &Bucket, &str)) {
     put(&node, unsent);
     wait_until_saved(&node);
     let before = moment();
-    for path in OVERWRITTEN {
+    for path in OVERWRITTEN.into_iter().filter(|path| *path != "/ledger") {
         node.put(path, b"garbage");
     }
+    // This object gets a version from before the moment.
+    node.call("/api/delete", json!({"Filelist": ["/ledger"]}));
+    rename(&node, "/garbage.tmp", "/ledger");
     send(&node, "PATCH", &mirror, &json!({"enabled": true}));
     wait_until_mirrored(&node);
     wait_until_saved(&node);
@@ -242,10 +262,13 @@ fn return_before_overwrites(check: impl FnOnce(&Server, &Bucket, &str)) {
     send(&node, "PATCH", &mirror, &json!({"enabled": true}));
     // The bucket mirrors of a restored server wait for a minute.
     Patience::CLUSTER.poll(|| match get(&node, &mirror)["status"].take() {
-        status if status["conflicts"] == 5 && status["health"]["state"] != "working" => Ok(()),
+        status if status["conflicts"] == OVERWRITTEN.len() && status["health"]["state"] != "working" => {
+            Ok(())
+        }
         status => Err(status),
     });
     assert_present(&node, &OVERWRITTEN);
+    assert_eq!(repeated(&node), [""; 0]);
     check(&node, &mailbox, &mirror);
 }
 
@@ -253,6 +276,9 @@ fn return_before_overwrites(check: impl FnOnce(&Server, &Bucket, &str)) {
 #[ignore = "slow"]
 fn a_bucket_mirror_keeps_restored_files_and_repeats_none_in_silence() {
     return_before_overwrites(|node, mailbox, mirror| {
+        node.call("/api/delete", json!({"Filelist": ["/garbage.tmp"]}));
+        node.put("/uploaded", b"new");
+        poll_eq!(mailbox.store.content("uploaded").unwrap(), b"new");
         // The bucket has never had the new file of this conflict at that key.
         let moves = json!([{"from": "/replaced", "to": "/aside"}, {"from": "/older", "to": "/replaced"}]);
         node.call("/api/move", json!({"Movelist": moves}));
@@ -263,7 +289,15 @@ fn a_bucket_mirror_keeps_restored_files_and_repeats_none_in_silence() {
         mailbox.store.insert("edited", b"outside").unwrap();
         send(node, "POST", &format!("{mirror}/refresh"), &json!({}));
         poll_eq!(items(node, &format!("{mirror}/conflicts")).len(), 1);
-        let kept = ["/", "/aside", "/edited", "/ledger", "/replaced", "/unsent"];
+        let kept = [
+            "/",
+            "/aside",
+            "/edited",
+            "/ledger",
+            "/replaced",
+            "/unsent",
+            "/uploaded",
+        ];
         assert_eq!(node.tree(), kept);
         assert_eq!(download(node, &node.token, "/edited"), "outside");
 
@@ -273,14 +307,7 @@ fn a_bucket_mirror_keeps_restored_files_and_repeats_none_in_silence() {
         assert_eq!(mailbox.store.content("taken"), None);
         assert_eq!(mailbox.store.content("replaced").unwrap(), b"/older");
         assert_eq!(mailbox.store.content("unsent").unwrap(), b"/unsent");
-        let repeated = || {
-            let reports = items(node, "/history?types=transfer.failed").into_iter();
-            let reports = reports.filter(|report| report["data"]["code"] == "repeated");
-            let mut paths: Vec<_> = reports.map(|report| report["data"]["path"].clone()).collect();
-            paths.sort_by_key(Value::to_string);
-            paths
-        };
-        poll_eq!(repeated(), ["/ledger", "/unsent"]);
+        poll_eq!(repeated(node), ["/ledger", "/unsent"]);
     });
 }
 

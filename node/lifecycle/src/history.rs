@@ -150,11 +150,6 @@ impl DataHistory {
         self.gaps.iter().any(|gap| gap.contains(&version))
     }
 
-    /// Returns true if a return to an earlier moment has left out a version.
-    pub(crate) fn is_undone(&self, version: u64) -> bool {
-        Some(version) < self.returned_at && self.is_in_gap(version)
-    }
-
     /// Returns true if a gap overlaps the times from `from_ms` to `to_ms`, in Unix milliseconds.
     #[must_use]
     pub fn has_gap_between(&self, from_ms: i64, to_ms: i64) -> bool {

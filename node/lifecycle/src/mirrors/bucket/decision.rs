@@ -20,8 +20,10 @@ pub(super) struct Sides<'a> {
     pub is_rewritten: bool,
     /// True if an unanswered request of the mirror explains the object, or that there is none.
     pub is_own_work: bool,
-    /// True if the mirror has written the object in a time that a return to an earlier moment has undone.
-    pub is_undone: bool,
+    /// Version that the object names, if this mirror has written it.
+    pub own_version: Option<u64>,
+    /// Time of the last restore that has returned to an earlier moment, comparable with versions.
+    pub returned_at: Option<u64>,
     /// True if a missing object is damage, and no delete.
     pub repairs: bool,
 }
@@ -49,9 +51,15 @@ pub(super) enum Decision {
 
 impl Sides<'_> {
     pub(super) fn decide(&self) -> Decision {
-        let is_same_file = self.file == self.agreed.map(|(version, _)| version);
+        let agreed_version = self.agreed.map(|(version, _)| version);
+        let is_same_file = self.file == agreed_version;
         let is_same_object = self.object == self.agreed.map(|(_, etag)| etag) && !self.is_rewritten;
         let is_chosen = self.agreed.is_some_and(|(_, etag)| etag == CHOSEN_ETAG);
+        let precedes_return = |version: Option<u64>| version.is_some() && version < self.returned_at;
+        let is_restored = precedes_return(self.file);
+        // The mirror has sent the object in the time that the return has left out.
+        let is_undone =
+            precedes_return(self.own_version) && self.own_version != agreed_version && !self.is_own_work;
         match (self.file, self.evicted, self.object) {
             (None, _, None) => Decision::Agree,
             (_, Some(needed), Some(found)) if needed == found && !self.is_rewritten => Decision::Agree,
@@ -65,8 +73,11 @@ impl Sides<'_> {
             (Some(_), None, None) => Decision::Remove,
             (None, None, Some(_)) if self.is_own_work => Decision::Send,
             (None, None, Some(_)) => Decision::Follow,
-            (Some(_), None, Some(_)) if is_same_file && self.is_undone && !is_chosen => Decision::Ask,
+            (Some(_), None, Some(_)) if is_undone && is_restored && is_same_file && !is_chosen => {
+                Decision::Ask
+            }
             (Some(_), None, Some(_)) if is_same_file && !self.is_own_work => Decision::Follow,
+            (Some(_), None, Some(_)) if is_undone && !is_restored => Decision::Send,
             (Some(_), None, Some(_)) => Decision::Compare,
         }
     }
@@ -106,20 +117,27 @@ mod tests {
     }
 
     #[test]
-    fn an_undone_object_replaces_a_cached_file_only_if_a_user_has_chosen_it() {
-        for (file, evicted, agreed_etag, expected) in [
-            (Some(1), None, "a", Ask),
-            (Some(1), None, CHOSEN_ETAG, Follow),
-            (Some(1), Some("a"), "a", Follow),
-            (Some(2), None, "a", Compare),
-            (None, None, "a", Follow),
+    fn a_restored_file_waits_for_a_user_and_a_new_one_replaces_an_undone_object() {
+        for (file, agreed, own_version, expected) in [
+            (Some(2), (2, "a"), Some(3), Ask),
+            // An older file was moved over it.
+            (Some(2), (2, "a"), Some(1), Ask),
+            (Some(2), (2, CHOSEN_ETAG), Some(3), Follow),
+            // A program has changed the object, and has kept or dropped its metadata.
+            (Some(2), (2, "a"), Some(2), Follow),
+            (Some(2), (2, "a"), None, Follow),
+            (Some(2), (1, "a"), Some(3), Compare),
+            (None, (2, "a"), Some(3), Follow),
+            (Some(11), (2, "a"), Some(3), Send),
+            (Some(11), (2, "a"), None, Compare),
+            (Some(11), (11, "a"), Some(3), Follow),
         ] {
             let sides = Sides {
                 file,
-                evicted,
-                agreed: Some((1, agreed_etag)),
+                agreed: Some(agreed),
                 object: Some("b"),
-                is_undone: true,
+                own_version,
+                returned_at: Some(10),
                 ..Sides::default()
             };
             assert_eq!(sides.decide(), expected, "{sides:?}");

@@ -13,7 +13,7 @@ use filegrid_tree::{BinPolicy, Command, FileRow, RemoteContent, RemoveKind, Tree
 use serde_json::json;
 
 use super::decision::{Decision, Sides};
-use super::journal::{Request, StepJournal};
+use super::journal::{OpenRequests, Request, StepJournal};
 use super::markers::is_marker;
 use super::requests::Bucket;
 use super::superseded::encode_report;
@@ -83,8 +83,8 @@ impl Step {
     pub(super) async fn run(&self) -> Result<Settled, TransferError> {
         let remote = self.row.as_ref().and_then(FileRow::remote);
         let remote = remote.filter(|remote| remote.target == *self.bucket.target.id.as_bytes());
-        let is_new =
-            self.agreed.is_none() && self.pending.doubt == Doubt::Nothing && !self.pending.may_be_sent;
+        let may_be_sent = self.pending.may_be_sent || self.journal.before != OpenRequests::default();
+        let is_new = self.agreed.is_none() && self.pending.doubt == Doubt::Nothing && !may_be_sent;
         let is_one_request = remote.is_none()
             && self.original.is_none()
             && self
@@ -121,7 +121,8 @@ impl Step {
                 (None, Some(row)) => self.journal.before.may_have_deleted(row.version),
                 (None, None) => false,
             },
-            is_undone: own_version.is_some_and(|version| history.is_undone(version)),
+            own_version,
+            returned_at: history.returned_at,
             repairs: self.repairs,
         };
         // Content that is not at this key may be the last copy of its version.
