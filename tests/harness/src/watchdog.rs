@@ -14,7 +14,7 @@ use crate::process::{children_of, kill_tree};
 
 /// Timeout of a test. It exceeds those of the single waits, which explain a failure better.
 const TIMEOUT_S: u64 = 600;
-/// Timeout in a run with ignored tests, of which the soak takes 75 minutes.
+/// Timeout in a run with ignored tests, of which the soak takes 80 minutes.
 const IGNORED_TIMEOUT_S: u64 = 4 * 3600;
 /// Variable that replaces both timeouts.
 pub const TIMEOUT_VARIABLE: &str = "TEST_TIMEOUT_S";
