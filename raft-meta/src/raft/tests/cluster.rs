@@ -409,6 +409,13 @@ async fn a_member_that_is_not_there_does_not_vote() {
         }
     }
     cluster.start_on(2, listener).await;
+    // The learner can apply its entries before the leader has its reply. A promotion would then wait for it.
+    until("the leader counts the learner as current", || {
+        let status = cluster.member(leader).status();
+        let mut members = status.members.iter();
+        members.any(|member| member.id == 2 && member.entries == Some(status.entries))
+    })
+    .await;
     cluster.settled(20).await;
     // A learner that has just stopped still looks current.
     cluster.kill(2).await;
