@@ -176,12 +176,15 @@ impl Mirror {
         };
         let is_at_key = row.remote().and_then(|remote| self.files.path_of(&remote.key))
             == Some(self.files.full_path(path));
+        if is_at_key {
+            return Ok(true);
+        }
         let open = self.open_requests(path)?;
         let agreed = if self.conflict(path)?.is_some() {
             open.delivered
         } else {
             Some(version)
         };
-        Ok(is_at_key || (agreed == Some(row.version) && !open.may_have_deleted(row.version)))
+        Ok(agreed == Some(row.version) && !open.may_have_deleted(row.version))
     }
 }

@@ -41,8 +41,6 @@ pub(super) enum Decision {
     Remove,
     /// The only content of the file is gone.
     Lost,
-    /// The file was restored on purpose, and the object is its later version. A user must decide.
-    Ask,
     /// The contents may be equal.
     ///
     /// Otherwise the mirror repairs its own work, and anything else is a conflict.
@@ -60,6 +58,7 @@ impl Sides<'_> {
         // The mirror has sent the object in the time that the return has left out.
         let is_undone =
             precedes_return(self.own_version) && self.own_version != agreed_version && !self.is_own_work;
+        let keeps_restored = is_undone && is_restored && !is_chosen;
         match (self.file, self.evicted, self.object) {
             (None, _, None) => Decision::Agree,
             (_, Some(needed), Some(found)) if needed == found && !self.is_rewritten => Decision::Agree,
@@ -73,10 +72,9 @@ impl Sides<'_> {
             (Some(_), None, None) => Decision::Remove,
             (None, None, Some(_)) if self.is_own_work => Decision::Send,
             (None, None, Some(_)) => Decision::Follow,
-            (Some(_), None, Some(_)) if is_undone && is_restored && is_same_file && !is_chosen => {
-                Decision::Ask
+            (Some(_), None, Some(_)) if is_same_file && !self.is_own_work && !keeps_restored => {
+                Decision::Follow
             }
-            (Some(_), None, Some(_)) if is_same_file && !self.is_own_work => Decision::Follow,
             (Some(_), None, Some(_)) if is_undone && !is_restored => Decision::Send,
             (Some(_), None, Some(_)) => Decision::Compare,
         }
@@ -85,7 +83,7 @@ impl Sides<'_> {
 
 #[cfg(test)]
 mod tests {
-    use super::Decision::{Agree, Ask, Compare, Follow, Remove, Send};
+    use super::Decision::{Agree, Compare, Follow, Remove, Send};
     use super::*;
 
     #[test]
@@ -119,9 +117,9 @@ mod tests {
     #[test]
     fn a_restored_file_waits_for_a_user_and_a_new_one_replaces_an_undone_object() {
         for (file, agreed, own_version, expected) in [
-            (Some(2), (2, "a"), Some(3), Ask),
+            (Some(2), (2, "a"), Some(3), Compare),
             // An older file was moved over it.
-            (Some(2), (2, "a"), Some(1), Ask),
+            (Some(2), (2, "a"), Some(1), Compare),
             (Some(2), (2, CHOSEN_ETAG), Some(3), Follow),
             // A program has changed the object, and has kept or dropped its metadata.
             (Some(2), (2, "a"), Some(2), Follow),

@@ -48,6 +48,10 @@ pub(super) enum Request {
 }
 
 impl OpenRequests {
+    pub(super) fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
     /// Returns true if an unanswered delete can explain that the object of a version is gone.
     ///
     /// Each delete removes at most one object. Otherwise a program has taken it.
@@ -151,7 +155,7 @@ impl Mirror {
         } else {
             journal.answered.get()
         };
-        if open == OpenRequests::default() {
+        if open.is_empty() {
             return self.rows.remove(key);
         }
         self.rows.put(key, encode(&open)?);
@@ -194,7 +198,7 @@ impl Mirror {
                 );
                 self.rows.put(row_key(self.key, REQUESTS, &path), encode(&open)?);
             }
-            if open != OpenRequests::default() {
+            if !open.is_empty() {
                 self.note_unanswered(&path)?;
             }
         }

@@ -37,7 +37,7 @@ pub(super) struct Bucket {
     pub target: Arc<OpenTarget>,
     pub files: Arc<MirroredFiles>,
     pub job: Arc<Job<MirrorKind>>,
-    pub history: DataHistory,
+    pub history: Arc<DataHistory>,
     started: StartedWith,
     /// True if a new file needs no HEAD request, because the store refuses to replace an object.
     pub guards_writes: bool,
@@ -73,7 +73,7 @@ impl Bucket {
             target,
             files: Arc::clone(&mirror.files),
             job: Arc::clone(&mirror.job),
-            history: mirror.history.clone(),
+            history: Arc::clone(&mirror.history),
             started: mirror.started.clone(),
             guards_writes,
             has_progress: Cell::new(false),

@@ -13,7 +13,7 @@ use filegrid_tree::{BinPolicy, Command, FileRow, RemoteContent, RemoveKind, Tree
 use serde_json::json;
 
 use super::decision::{Decision, Sides};
-use super::journal::{OpenRequests, Request, StepJournal};
+use super::journal::{Request, StepJournal};
 use super::markers::is_marker;
 use super::requests::Bucket;
 use super::superseded::encode_report;
@@ -83,8 +83,10 @@ impl Step {
     pub(super) async fn run(&self) -> Result<Settled, TransferError> {
         let remote = self.row.as_ref().and_then(FileRow::remote);
         let remote = remote.filter(|remote| remote.target == *self.bucket.target.id.as_bytes());
-        let may_be_sent = self.pending.may_be_sent || self.journal.before != OpenRequests::default();
-        let is_new = self.agreed.is_none() && self.pending.doubt == Doubt::Nothing && !may_be_sent;
+        let is_new = self.agreed.is_none()
+            && self.pending.doubt == Doubt::Nothing
+            && !self.pending.may_be_sent
+            && self.journal.before.is_empty();
         let is_one_request = remote.is_none()
             && self.original.is_none()
             && self
@@ -130,15 +132,15 @@ impl Step {
             keeps_deleted: sides.evicted.is_none(),
             keeps_replaced: sides.evicted.is_none(),
         };
-        let conflict_with = |found: &SeenObject| Settled::Conflict(Box::new(found.info.clone()));
         match (sides.decide(), found.as_ref()) {
-            (Decision::Agree | Decision::Ask, None) => Ok(Settled::Absent),
+            (Decision::Agree, None) => Ok(Settled::Absent),
             (Decision::Agree, Some(found)) => self.settle_with(found).await,
             (Decision::Compare, Some(found)) if self.has_same_content(found).await? => {
                 self.settle_with(found).await
             }
-            (Decision::Compare, Some(found)) if !sides.is_own_work => Ok(conflict_with(found)),
-            (Decision::Ask, Some(found)) => Ok(conflict_with(found)),
+            (Decision::Compare, Some(found)) if !sides.is_own_work => {
+                Ok(Settled::Conflict(Box::new(found.info.clone())))
+            }
             (Decision::Send, Some(_)) if self.is_outdated && self.row.is_none() => Ok(Settled::Kept),
             (Decision::Send | Decision::Compare, _) if self.pending.is_outside => Ok(Settled::MustSend),
             (Decision::Send | Decision::Compare, found) => self.send(found).await,

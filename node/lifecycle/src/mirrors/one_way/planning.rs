@@ -94,6 +94,7 @@ impl OneWayState {
             row,
             key,
             expected: may_have_object.then_some(expected),
+            history: Arc::clone(&mirror.history),
             searched_until: mirror.progress.searched_until,
             parts_in_memory,
             _turn: turn,

@@ -91,6 +91,7 @@ pub(super) struct Transfer {
     pub key: String,
     /// Knowledge about that key; `None` if there surely is no object.
     pub expected: Option<Expectation>,
+    pub history: Arc<DataHistory>,
     /// Version up to which a recovery has taken all objects that are newer than `DATA`.
     pub searched_until: u64,
     /// Parts of a large file that are in memory at a time.
@@ -190,10 +191,7 @@ impl Transfer {
             Some(row) => self.is_equal(found, row, expected).await?,
             None => false,
         };
-        let (context, files) = (&self.context, &self.files);
-        let history = DataHistory::of(context.client.view().as_ref(), files.association, context.logs);
-        let full_history = history.map_err(unavailable)?;
-        let mut history = full_history.clone();
+        let mut history = DataHistory::clone(&self.history);
         history.fill_until(self.searched_until);
         let found = FoundObject {
             info: found,
@@ -203,8 +201,8 @@ impl Transfer {
             is_equal,
             expected,
             history: &history,
-            full_history: &full_history,
-            started: context.work.started,
+            full_history: &self.history,
+            started: self.context.work.started,
             searched_until: self.searched_until,
         };
         Ok(found.verdict())
