@@ -219,8 +219,13 @@ fn a_refused_file_holds_back_only_the_markers_above_it() {
 #[ignore = "slow"]
 fn a_version_that_is_replaced_before_it_is_sent_is_in_the_bin_and_reported() {
     let site = Site::start(node(), &[]);
-    site.node.put("/b/pay.xml", b"sent");
-    wait_until_current(&site.node, &site.mirror);
+    // The bin also keeps a sent version until the mirror has stored its arrival, which the status does not await.
+    // A second step for a path does, and all earlier arrivals are stored with it.
+    for path in ["/b/pay.xml", "/b/later.xml", "/b/later.xml"] {
+        site.node.put(path, b"sent");
+        wait_until_current(&site.node, &site.mirror);
+    }
+    site.node.empty_bin();
     site.take_objects(|_| Some(denied()));
     site.node.put("/b/pay.xml", b"replaced");
     site.node.put("/b/pay.xml", b"new");
